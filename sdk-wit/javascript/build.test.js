@@ -72,6 +72,6 @@ test('only a plugin that declares lookups imports them', async () => {
 });
 
 test('a module that throws in the engine fails the build with its file and line', async () => {
-  const source = `${PLUGIN}\nconst directory = process.cwd();`;
-  await assert.rejects(build('throwing', { source }), /process is not defined\n.*\(index\.js:6\)/);
+  const source = `${PLUGIN}\nconst answer = fetch.name;`;
+  await assert.rejects(build('throwing', { source }), /fetch is not defined\n.*\(index\.js:6\)/);
 });

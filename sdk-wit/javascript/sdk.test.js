@@ -1,12 +1,8 @@
 // What plugins can answer, and what the SDK makes of their mistakes.
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import { Problem, Reject, Retry } from 'millrace-plugin';
 import { Harness } from 'millrace-plugin/testing';
-import { bundle } from './src/bundle.js';
 
 const description = { name: 'test', version: '1.0.0', summary: 'A plugin for tests.' };
 
@@ -189,8 +185,6 @@ test('attributes become text, and values of a wrong type reject the event', () =
   assert.match(run({ attributes: { n: {} } }).reject.detail, /attribute n must be a string/);
   assert.match(run({ to: 'eu' }).reject.detail, /must be an array/);
   assert.match(run({ delayMs: NaN }).reject.detail, /delayMs/);
-  const promises = plugin('matches', async () => false);
-  assert.match(new Harness(promises).run({}).reject.detail, /must not be async/);
 });
 
 test('the media type decides how data is written', () => {
@@ -207,15 +201,6 @@ test('the media type decides how data is written', () => {
   assert.deepEqual(sent('application/json', { data: '1', attributes }), [1, 'text/csv']);
   assert.deepEqual(sent('text/csv', { data: { a: 1 } }), [{ a: 1 }, 'application/json']);
   assert.deepEqual(sent('text/plain', { data: [], attributes }), [[], 'text/csv']);
-});
-
-test('the build names the import of a module of Node.js', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'millrace-'));
-  const source = join(folder, 'index.js');
-  writeFileSync(source, "import 'node:fs';");
-  const bundled = bundle(`import ${JSON.stringify(source)};`, folder, join(folder, 'out.js'));
-  await assert.rejects(bundled, /index.js:1: "node:fs" is a module of Node.js/);
-  rmSync(folder, { recursive: true });
 });
 
 test('timers fire in order, once, and not before their event', () => {

@@ -2,14 +2,18 @@
 // Makes a component of a plugin: millrace-plugin [SOURCE] [COMPONENT]
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { componentize } from 'componentize-qjs';
-import { bundle, polyfillsFor } from './bundle.js';
-import { functionsOf, hasLookups, hasTimers, methodOf, worldOf } from './component.js';
+import { lowerAsync } from './async/lower.js';
+import { PRELUDE, bundle } from './bundle.js';
+import { functionsOf, hasLookups, hasTimers, isAsync, methodOf, worldOf } from './component.js';
 import { appendSourceDigest, readText } from './digest.js';
+import { globalsModule, hideFromTypeof, marking } from './globals.js';
 import { linkNative } from './link.js';
+import { needsOf } from './needs.js';
 import { LINE_TABLE, embedLineTable, lineTableOf } from './sourcemap.js';
 import { logLines, setLineTable } from './stack.js';
 
@@ -22,19 +26,27 @@ function packageOf(file) {
 }
 
 /** The module that the component is made of. A plugin that remembers gets its state. */
-function entry(Plugin, file, polyfills) {
+function entry(Plugin, file, { polyfills, mayAwait, hasLoop }) {
   const state = "import * as store from 'millrace:plugin/state@0.1.0';";
   const timers = "import * as timers from 'millrace:plugin/timers@0.1.0';";
   const tables = "import * as tables from 'millrace:plugin/lookups@0.1.0';";
+  const loop = `
+    import { Loop } from './async/loop.js';
+    const loop = new Loop(${isAsync(Plugin)});
+    loop.setUp(() => {});`;
   return `
     import { finishBuild } from './quickjs.js';
+    ${mayAwait ? "import './async/install.js';" : ''}
     ${polyfills.map((name) => `import '${name}';`).join('\n')}
+    import '${PRELUDE}';
     ${methodOf(Plugin) === 'handle' ? state : 'const store = undefined;'}
     ${hasTimers(Plugin) ? timers : 'const timers = undefined;'}
     ${hasLookups(Plugin) ? tables : 'const tables = undefined;'}
     import { component } from './component.js';
     import Plugin from ${JSON.stringify(file)};
-    export const { ${functionsOf(Plugin).join(', ')} } = component(Plugin, store, timers, tables);
+    ${hasLoop ? loop : 'const loop = undefined;'}
+    export const { ${functionsOf(Plugin).join(', ')} } =
+      component(Plugin, store, timers, tables, loop);
     finishBuild(${LINE_TABLE});`;
 }
 
@@ -68,15 +80,38 @@ async function witFiles(Plugin) {
   };
 }
 
+/** Loads the plugin's class in Node.js, and finds out what the engine lacks for it. */
+async function inspect(file, root, jsPath) {
+  const contents = `export { default } from ${JSON.stringify(file)};`;
+  const marked = await bundle(contents, root, jsPath, { isForNode: true, define: marking() });
+  const whole = marked.usesNode
+    ? await bundle(contents, root, jsPath, { define: marking() })
+    : marked;
+
+  await bundle(contents, root, jsPath, { isForNode: true });
+  globalThis.self ??= globalThis;
+  if (marked.usesNode) globalThis.require = createRequire(jsPath);
+  const { default: Plugin } = await import(pathToFileURL(jsPath));
+
+  return { Plugin, needs: needsOf(marked, whole, isAsync(Plugin)) };
+}
+
+/** The code that the engine loads, and its source map. */
+async function bundleForEngine(contents, root, jsPath, { globals, mayAwait }) {
+  const options = { define: marking(globals.hidden), prelude: globalsModule(globals) };
+  const { code, map } = await bundle(contents, root, jsPath, options);
+  const bundled = { code: hideFromTypeof(code), map };
+  return mayAwait ? lowerAsync(bundled) : bundled;
+}
+
 async function build(source, target, witPath) {
   const file = resolve(source);
   const root = packageOf(file);
   const jsPath = join(root, 'node_modules/.cache/millrace-plugin/bundle.mjs');
-  const plugin = await bundle(`export { default } from ${JSON.stringify(file)};`, root, jsPath);
-  globalThis.self ??= globalThis;
-  const { default: Plugin } = await import(pathToFileURL(jsPath));
+  const { Plugin, needs } = await inspect(file, root, jsPath);
+  for (const warning of needs.warnings) console.error(`millrace-plugin: warning: ${warning}`);
 
-  const { code, map } = await bundle(entry(Plugin, file, polyfillsFor(plugin.code)), root, jsPath);
+  const { code, map } = await bundleForEngine(entry(Plugin, file, needs), root, jsPath, needs);
   const lineTable = lineTableOf(map);
   const jsSource = embedLineTable(code, lineTable);
   // For the stack trace of a module that throws while the engine loads it.
@@ -105,3 +140,5 @@ try {
 } finally {
   await rm(witPath, { recursive: true });
 }
+// A timer that the plugin has set while it loaded would keep Node.js running.
+process.stderr.write('', () => process.exit());

@@ -1,41 +1,43 @@
 // Bundles a plugin and its packages into a single ES module, since the engine can load only one.
+import { existsSync } from 'node:fs';
 import { readFile, realpath } from 'node:fs/promises';
-import { isBuiltin } from 'node:module';
 import { dirname, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
+import { isDataFile } from './files.js';
+import { nodeModules } from './modules.js';
 import { SDK_PREFIX } from './stack.js';
 
 const SDK_SOURCES = dirname(fileURLToPath(import.meta.url));
 
-/** Polyfills for APIs that the engine lacks, each with a pattern for the names it defines. */
-const POLYFILLS = {
-  'core-js/stable/url/index.js': /\bURL(SearchParams)?\b/,
-  'core-js/stable/structured-clone.js': /\bstructuredClone\b/,
-  './locale.js': /\b(toLocale\w+|localeCompare)\b/,
-};
+/** The name by which the entry module imports `Options.prelude`. */
+export const PRELUDE = 'millrace-plugin:prelude';
 
 /**
- * Returns the polyfills that this code may need. Others are left out to keep instances small.
- * @param {string} code
+ * @typedef {object} Options
+ * @property {boolean} [isForNode] Whether Node.js runs the bundle, with its own modules.
+ * @property {Record<string, string>} [define] New names for free variables.
+ * @property {string} [prelude] A module that must run before the plugin's modules.
  */
-export function polyfillsFor(code) {
-  return Object.entries(POLYFILLS).flatMap(([name, usage]) => (usage.test(code) ? [name] : []));
-}
 
 /**
  * Writes a bundle. Returns its code and its source map, which are the same in any directory.
  * @param {string} contents The entry module. Its imports are resolved from this directory.
  * @param {string} root The plugin's directory.
  * @param {string} outfile
+ * @param {Options} options
  */
-export async function bundle(contents, root, outfile) {
+export async function bundle(contents, root, outfile, options = {}) {
   const realRoot = await realpath(root);
   const realOutfile = resolve(realRoot, relative(root, outfile));
-  const { metafile } = await runEsbuild(contents, realRoot, realOutfile);
+  /** @type {Set<string>} */
+  const supplied = new Set();
+  const plugins = [nodeModules(realRoot, supplied, Boolean(options.isForNode)), loaders(options)];
+  const { metafile } = await runEsbuild(contents, realRoot, realOutfile, { ...options, plugins });
 
   // The code names each file in a comment, and some in the key of a wrapper function.
   let code = await readFile(outfile, 'utf8');
+  const files = splitByFile(code, metafile.inputs, realRoot);
   for (const path of Object.keys(metafile.inputs)) {
     const name = portableName(resolve(realRoot, path), realRoot);
     if (name === path) continue;
@@ -47,7 +49,54 @@ export async function bundle(contents, root, outfile) {
   const { sources, mappings } = JSON.parse(await readFile(`${outfile}.map`, 'utf8'));
   const mapFolder = dirname(realOutfile);
   const names = sources.map((url) => portableName(resolve(mapFolder, decodeURI(url)), realRoot));
-  return { code, map: { sources: names, mappings } };
+  return { code, map: { sources: names, mappings }, files, usesNode: supplied.size > 0 };
+}
+
+/**
+ * Returns the code that each file has in a bundle.
+ * @param {string} code
+ * @param {object} inputs Has the paths of the files as its keys.
+ * @param {string} root
+ */
+function splitByFile(code, inputs, root) {
+  /** @type {Map<string, string>} */
+  const codeByPath = new Map();
+  let path = '<stdin>';
+  for (const piece of code.split(/^(?=\/\/ )/m)) {
+    const comment = piece.slice('// '.length, piece.indexOf('\n'));
+    if (Object.hasOwn(inputs, comment)) path = comment;
+    codeByPath.set(path, (codeByPath.get(path) ?? '') + piece.slice(piece.indexOf('\n')));
+  }
+  return [...codeByPath].map(([file, text]) => ({
+    name: portableName(resolve(root, file), root),
+    code: text,
+  }));
+}
+
+/**
+ * Returns a plugin for esbuild that loads the prelude and binary files.
+ * @param {Options} options
+ */
+function loaders({ prelude }) {
+  /** @param {any} bundler */
+  function setup(bundler) {
+    const preludePath = resolve(SDK_SOURCES, 'prelude');
+    bundler.onResolve({ filter: new RegExp(`^${PRELUDE}$`) }, () => ({ path: preludePath }));
+
+    bundler.onLoad({ filter: /./, namespace: 'file' }, async (/** @type {any} */ file) => {
+      if (file.path === preludePath) return { contents: prelude };
+      // esbuild also asks for the files that a package disables for browsers.
+      if (!existsSync(file.path)) return undefined;
+      if (file.path.endsWith('.node')) {
+        return { errors: [{ text: 'this package has native code, which plugins cannot run' }] };
+      }
+
+      const hasLoader = file.path.endsWith('.txt') || file.with.type;
+      if (hasLoader || !isDataFile(file.path)) return undefined;
+      return { contents: await readFile(file.path), loader: 'binary' };
+    });
+  }
+  return { name: 'loaders', setup };
 }
 
 /**
@@ -57,7 +106,9 @@ export async function bundle(contents, root, outfile) {
  */
 function portableName(file, root) {
   if (file.endsWith('<stdin>')) return `${SDK_PREFIX}entry`;
-  if (dirname(file) === SDK_SOURCES) return SDK_PREFIX + relative(SDK_SOURCES, file);
+  if (file.startsWith(SDK_SOURCES + sep)) {
+    return SDK_PREFIX + relative(SDK_SOURCES, file).replaceAll(sep, '/');
+  }
 
   const path = relative(root, file).replaceAll(sep, '/');
   return path.slice(Math.max(path.lastIndexOf('node_modules/'), 0));
@@ -67,9 +118,10 @@ function portableName(file, root) {
  * @param {string} contents
  * @param {string} root
  * @param {string} outfile
- * @returns {Promise<{metafile: {inputs: object}}>}
+ * @param {Options & {plugins: any[]}} options
+ * @returns {Promise<{metafile?: any}>}
  */
-async function runEsbuild(contents, root, outfile) {
+async function runEsbuild(contents, root, outfile, { isForNode, define, plugins }) {
   try {
     return await build({
       stdin: { contents, resolveDir: SDK_SOURCES },
@@ -84,7 +136,9 @@ async function runEsbuild(contents, root, outfile) {
       platform: 'browser',
       // Compiles decorators and `using`, which the engine or Node.js may lack.
       target: 'es2023',
-      define: { global: 'globalThis', 'process.env.NODE_ENV': '"production"' },
+      supported: { 'from-base64': !isForNode },
+      define: { ...define, global: 'globalThis', 'process.env.NODE_ENV': '"production"' },
+      plugins,
       external: ['millrace:*', 'wasi:*', 'local:*'],
       logLevel: 'silent',
     });
@@ -97,14 +151,13 @@ async function runEsbuild(contents, root, outfile) {
 /** @typedef {{text: string, location: {file: string, line: number} | null}} Message */
 
 /**
- * Formats an esbuild error, and suggests a remedy if the plugin imports a Node.js module.
+ * Formats an esbuild error, and suggests a remedy if a package of the SDK is missing.
  * @param {Message} message
  */
 function formatError({ text, location }) {
   const hasLocation = location && location.file !== '<stdin>';
   const prefix = hasLocation ? `${location.file}:${location.line}: ` : '';
-  const [, name] = /^Could not resolve "(.+)"$/.exec(text) ?? [];
-  if (!name || !isBuiltin(name)) return prefix + text;
-  const remedy = 'use a package that works in browsers';
-  return `${prefix}"${name}" is a module of Node.js, which plugins cannot use; ${remedy}`;
+  const isOfSdk = !hasLocation || /(^|\/)javascript\/src\//.test(location.file);
+  const lacksPackage = isOfSdk && /^Could not resolve "[^./]/.test(text);
+  return prefix + text + (lacksPackage ? '; run `npm install`' : '');
 }

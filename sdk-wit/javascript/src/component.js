@@ -39,6 +39,15 @@ export const hasTimers = (Plugin) =>
 /** Whether a plugin declares lookups. Only then does its component import them. */
 export const hasLookups = (Plugin) => Boolean(Plugin.lookups);
 
+/** Whether one of the methods that the broker calls is declared `async`. */
+export const isAsync = (Plugin) =>
+  [methodOf(Plugin), 'onTimer', 'migrate'].some(
+    (name) => Plugin.prototype[name]?.[Symbol.toStringTag] === 'AsyncFunction',
+  );
+
+/** Continues with a value, at once unless it is a promise. Only the harness has promises here. */
+export const andThen = (value, next) => (value instanceof Promise ? value.then(next) : next(value));
+
 export const worldOf = (Plugin) =>
   migrates(Plugin) ? 'migrating' : METHODS[methodOf(Plugin)].world;
 
@@ -48,8 +57,11 @@ export const functionsOf = (Plugin) => {
   return migrates(Plugin) ? [...all, 'migrate'] : all;
 };
 
-/** The functions that a component exports. The other arguments are its imports, if it has them. */
-export function component(Plugin, store, timers, tables) {
+/**
+ * The functions that a component exports. The other arguments are its imports, and the loop that
+ * runs callbacks, if it has them.
+ */
+export function component(Plugin, store, timers, tables, loop) {
   const method = methodOf(Plugin);
   const { answer, failure } = METHODS[method];
   if (!Plugin.description) {
@@ -61,20 +73,37 @@ export function component(Plugin, store, timers, tables) {
   let wishes;
   let positions;
 
-  function decide(event) {
+  function call(event) {
     lookups.activate();
     beginEvent();
-    try {
-      const { attributes } = event;
-      const returned =
-        timers && attributes[positions.type] === 'millrace.timer'
-          ? plugin.onTimer(attributes[positions.subject], new Event(wishes, event), state)
-          : plugin[method](new Event(wishes, event), state);
-      if (returned instanceof Promise) throw new TypeError(`${method} must not be async`);
-      return { tag: 'ok', val: answer(returned, attributes[positions.datacontenttype]) };
-    } catch (error) {
-      return { tag: 'err', val: failure(expected(error)) };
+    const { attributes } = event;
+    return timers && attributes[positions.type] === 'millrace.timer'
+      ? plugin.onTimer(attributes[positions.subject], new Event(wishes, event), state)
+      : plugin[method](new Event(wishes, event), state);
+  }
+
+  function succeed(returned, { attributes }) {
+    if (returned instanceof Promise) {
+      throw new TypeError(`${method} returned a promise, so it must be declared async`);
     }
+    return { tag: 'ok', val: answer(returned, attributes[positions.datacontenttype]) };
+  }
+
+  const fail = (error) => ({ tag: 'err', val: failure(expected(error)) });
+
+  function decide(event) {
+    if (loop) return loop.run(call, succeed, fail, event);
+    try {
+      return succeed(call(event), event);
+    } catch (error) {
+      return fail(error);
+    }
+  }
+
+  function migrateEntry(entry) {
+    lookups.activate();
+    beginEvent();
+    return plugin.migrate(oldEntry(entry), state);
   }
 
   // `map` would cost more fuel than this loop.
@@ -90,7 +119,10 @@ export function component(Plugin, store, timers, tables) {
       lookups.activate();
       beginConfiguration();
       try {
-        plugin = new Plugin(read(new TextEncoder().encode(config)), destinations);
+        const settings = read(new TextEncoder().encode(config));
+        const construct = () => (plugin = new Plugin(settings, destinations));
+        if (loop) loop.setUp(construct);
+        else construct();
       } catch (error) {
         if (error?.name !== 'Problem') throw error;
         throw [{ pointer: error.pointer, message: error.message }];
@@ -102,19 +134,25 @@ export function component(Plugin, store, timers, tables) {
       positions = Object.fromEntries(names.map((name, position) => [name, position]));
       return { attributes: names, body: Boolean(wishes.body) };
     },
-    [method]: store ? (event) => result(decide(event)) : decideAll,
-    migrate(old) {
-      lookups.activate();
-      try {
-        for (const entry of old) {
-          beginEvent();
-          plugin.migrate(oldEntry(entry), state);
-        }
-      } catch (error) {
-        throw failure(expected(error));
-      }
-    },
+    [method]: store ? (event) => andThen(decide(event), result) : decideAll,
+    migrate: (old) => migrateAll(old, migrateEntry, loop),
   };
+}
+
+function migrateAll(entries, migrateEntry, loop) {
+  const fail = (error) => {
+    throw failure(expected(error));
+  };
+  if (loop) {
+    const migrate = (entry) => loop.run(migrateEntry, () => {}, fail, entry);
+    return entries.reduce((before, entry) => andThen(before, () => migrate(entry)), undefined);
+  }
+
+  try {
+    for (const entry of entries) migrateEntry(entry);
+  } catch (error) {
+    fail(error);
+  }
 }
 
 /** The wished attributes, and the media type for a plugin that can replace the data. */
@@ -154,9 +192,21 @@ function description({ name, version, summary, configSchema = {}, destinations =
 function expected(error) {
   if (error?.name === 'Reject' || error?.name === 'Retry') return error;
   // Too little memory may be the fault of other events. The broker finds that out.
-  if (error?.name === 'InternalError') throw error;
+  if (error?.name === 'InternalError') abort(error);
   console.error(error);
   return { name: 'Reject', code: 'uncaught_error', message: String(error), pointer: '' };
+}
+
+/** Ends the call with a trap. An exception would show a panic of the engine as the reason. */
+function abort(error) {
+  if (error.message !== 'out of memory') throw error;
+  try {
+    console.error(error);
+  } finally {
+    // The engine has no other way to trap.
+    const exhaustStack = () => exhaustStack() + 1;
+    exhaustStack();
+  }
 }
 
 function failure({ name, code, message }) {

@@ -113,6 +113,9 @@ export interface OldEntry {
   readonly ttlMs?: number;
 }
 
+/** A method may be `async`, and await promises and timers. */
+export type Awaitable<Result> = Result | Promise<Result>;
+
 interface Plugin {
   /** `{}` when absent. */
   readonly wishes?: Wishes;
@@ -120,38 +123,38 @@ interface Plugin {
 
 /** Says whether an event goes on. */
 export interface Filter extends Plugin {
-  matches(event: Event): boolean;
+  matches(event: Event): Awaitable<boolean>;
 }
 
 /** Chooses the destinations of an event. Without any, it is dropped. */
 export interface Router extends Plugin {
-  route(event: Event): string[];
+  route(event: Event): Awaitable<string[]>;
 }
 
 /** Makes events of an event. Without any, it is dropped. */
 export interface Transform extends Plugin {
-  transform(event: Event): Output[];
+  transform(event: Event): Awaitable<Output[]>;
 }
 
 /** Makes events of an event as a transform does, and remembers what the events before have said. */
 export interface Stateful extends Plugin {
-  handle(event: Event, state: State): Output[];
+  handle(event: Event, state: State): Awaitable<Output[]>;
   /**
    * Called once for each timer, after all events accepted before its time and before all others.
    * `event` has the timer's data, and its time as `acceptedAt`.
    */
-  onTimer?(key: string, event: Event, state: State): Output[];
+  onTimer?(key: string, event: Event, state: State): Awaitable<Output[]>;
   /**
    * Has a deployment with `state: migrate`: called for each key that the version before remembers.
    * What it keeps in `state` is what the plugin remembers from then on. If it throws, the version
    * before goes on.
    */
-  migrate?(old: OldEntry, state: State): void;
+  migrate?(old: OldEntry, state: State): Awaitable<void>;
 }
 
 /** Checks an event before a topic takes it in; answers how it is changed, or nothing. */
 export interface Admission extends Plugin {
-  admit(event: Event): Change | true | undefined | void;
+  admit(event: Event): Awaitable<Change | true | undefined | void>;
 }
 
 /** What a module of a plugin exports as `default`. */

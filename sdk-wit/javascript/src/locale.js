@@ -1,32 +1,15 @@
 // The engine has no Intl, and its `toLocale…` functions and `localeCompare` ignore their
-// arguments. These give the results of Node.js with the locale en-US and the time zone UTC, and
-// throw where they cannot. A polyfill of Intl would add its code and data to every instance.
+// arguments. These give the results of Node.js with the locale en-US, and throw where they
+// cannot. A whole polyfill of Intl would add its code and data to every instance.
 import { compare } from './collation.js';
 import { formatDate } from './dates.js';
 import { formatNumber } from './numbers.js';
-import { unsupported } from './options.js';
+import { AMERICAN_ENGLISH, DEFAULT_ORDER, checkLocale } from './options.js';
 
 /** @typedef {(this: any, ...parameters: any[]) => unknown} Method */
 
-/** `default` and `und` name no language, so they select the default locale. */
-const AMERICAN_ENGLISH = /^(en|en-US|default|und)$/i;
-
-/** These languages sort by Unicode's default order, except for Canadian French. */
-const DEFAULT_ORDER = /^(?!fr-CA)(en|de|fr|it|nl|pt|default|und)(-[a-z]{2})?$/i;
-
 /** Azerbaijani, Greek, Armenian, Lithuanian and Turkish have their own rules of case. */
 const DEFAULT_CASE = /^(?!(az|el|hy|lt|tr)\b)[a-z]{2,8}(-\w+)*$/i;
-
-/**
- * Throws unless the preferred locale is absent or supported.
- * @param {unknown} locales
- * @param {RegExp} supported
- */
-function checkLocale(locales, supported) {
-  const preferred = Array.isArray(locales) ? locales[0] : locales;
-  if (preferred === undefined || supported.test(String(preferred))) return;
-  throw unsupported(`the locale '${preferred}'`, "use 'en-US', or a package with its own locales");
-}
 
 /**
  * Replaces a built-in method. An assignment would make a new one enumerable.

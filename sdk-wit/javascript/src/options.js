@@ -1,6 +1,12 @@
-// Reads the options of the `toLocale…` functions and of `localeCompare`.
+// Reads the options of the `toLocale…` functions, `localeCompare` and `Intl`.
 
 /** @typedef {Record<string, any>} Options */
+
+/** `default` and `und` name no language, so they select the default locale. */
+export const AMERICAN_ENGLISH = /^(en|en-US|default|und)$/i;
+
+/** These languages sort by Unicode's default order, except for Canadian French. */
+export const DEFAULT_ORDER = /^(?!fr-CA)(en|de|fr|it|nl|pt|default|und)(-[a-z]{2})?$/i;
 
 /**
  * @param {string} what
@@ -8,6 +14,17 @@
  */
 export const unsupported = (what, remedy = 'use a package that does not need Intl') =>
   new RangeError(`plugins do not support ${what}; ${remedy}`);
+
+/**
+ * Throws unless the preferred locale is absent or supported.
+ * @param {unknown} locales
+ * @param {RegExp} supported
+ */
+export function checkLocale(locales, supported) {
+  const preferred = Array.isArray(locales) ? locales[0] : locales;
+  if (preferred === undefined || supported.test(String(preferred))) return;
+  throw unsupported(`the locale '${preferred}'`, "use 'en-US', or a package with its own locales");
+}
 
 /**
  * Returns an option that is one of `values`, or `undefined` if it is absent.

@@ -46,7 +46,9 @@ export function logLines(message) {
   for (const line of message.split('\n')) {
     const match = BUNDLE_POSITION.exec(line);
     const position = match && sourcePosition(Number(match[1]) - 1, Number(match[2]) - 1);
-    if (position?.startsWith(SDK_PREFIX) && line.startsWith('    at ')) continue;
+    // The bundler's helpers have no position.
+    const isOfSdk = match && (!position || position.startsWith(SDK_PREFIX));
+    if (isOfSdk && line.startsWith('    at ')) continue;
     if (line === '' || line.endsWith(' (native)')) continue;
 
     lines.push(position ? line.replace(BUNDLE_POSITION, () => position) : line);

@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { component, hasLookups, hasTimers, methodOf } from './component.js';
+import { HarnessLoop, inTurn } from './async/harness.js';
+import { andThen, component, hasLookups, hasTimers, isAsync, methodOf } from './component.js';
 import { read, written } from './json.js';
 import { Store, Timers } from './store.js';
 import { Tables } from './tables.js';
@@ -21,6 +22,7 @@ const ANSWERS = {
 export class Harness {
   #plugin;
   #method;
+  #isAsync;
   #wishes;
   #destinations;
   #tables;
@@ -33,7 +35,9 @@ export class Harness {
     const store = this.#method === 'handle' ? this.#store : undefined;
     const timers = hasTimers(Plugin) ? this.#timers : undefined;
     this.#tables = new Tables(lookups);
-    this.#plugin = component(Plugin, store, timers, hasLookups(Plugin) ? this.#tables : undefined);
+    const tables = hasLookups(Plugin) ? this.#tables : undefined;
+    this.#isAsync = isAsync(Plugin);
+    this.#plugin = component(Plugin, store, timers, tables, new HarnessLoop(this.#isAsync));
     this.#destinations = destinations;
     this.#wishes = this.#plugin.configure({ config: JSON.stringify(config), destinations });
 
@@ -42,53 +46,66 @@ export class Harness {
   }
 
   run(event) {
-    const before = new Map(this.#store.values);
-    const pending = new Map(this.#timers.pending);
-    this.#timers.now = this.#now;
-    const answer = this.#checked(this.#decided(handed(event, this.#wishes, this.#now)));
-    // Nothing that a failed event has changed is kept.
-    if (answer.reject) [this.#store.values, this.#timers.pending] = [before, pending];
-    return answer;
+    return this.#inTurn(() => this.#run(event));
   }
 
   advance(ms) {
-    const until = this.#now + BigInt(ms);
-    const answers = [];
+    return this.#inTurn(() => this.#fireUntil(this.#now + BigInt(ms), []));
+  }
+
+  migrate(old) {
+    return this.#inTurn(() => this.#migrate(old));
+  }
+
+  #inTurn(task) {
+    return this.#isAsync ? inTurn(task) : task();
+  }
+
+  #run(event) {
+    const before = new Map(this.#store.values);
+    const pending = new Map(this.#timers.pending);
+    this.#timers.now = this.#now;
+    return andThen(this.#decided(handed(event, this.#wishes, this.#now)), (decided) => {
+      const answer = this.#checked(decided);
+      // Nothing that a failed event has changed is kept.
+      if (answer.reject) [this.#store.values, this.#timers.pending] = [before, pending];
+      return answer;
+    });
+  }
+
+  #fireUntil(until, answers) {
     for (let timer; (timer = this.#timers.take(until)); ) {
       this.#now = timer.at;
       const data = timer.data.length > 0 ? read(timer.data) : undefined;
-      answers.push(this.run({ type: 'millrace.timer', subject: timer.key, data }));
+      const answer = this.#run({ type: 'millrace.timer', subject: timer.key, data });
+      if (answer instanceof Promise) {
+        return answer.then((settled) => this.#fireUntil(until, [...answers, settled]));
+      }
+      answers.push(answer);
     }
     this.#now = until;
     return answers;
   }
 
-  migrate(old) {
+  #migrate(old) {
     const before = this.#store.values;
     const entries = Object.entries(old).map(([key, value]) => ({ key, value: written(value) }));
     this.#store.values = new Map();
-    let failure;
-    try {
-      this.#plugin.migrate(entries);
-    } catch ({ val }) {
-      failure = val;
-    }
-    failure = this.#tables.takeDenial() ?? failure;
-    if (failure) {
-      this.#store.values = before;
-      return { reject: failure };
-    }
-    const state = [...this.#store.values].map(([key, value]) => [key, read(value)]);
-    return { state: Object.fromEntries(state) };
+    const outcome = outcomeOf(() => this.#plugin.migrate(entries));
+    return andThen(outcome, ({ val }) => {
+      const failure = this.#tables.takeDenial() ?? val?.val;
+      if (failure) {
+        this.#store.values = before;
+        return { reject: failure };
+      }
+      const state = [...this.#store.values].map(([key, value]) => [key, read(value)]);
+      return { state: Object.fromEntries(state) };
+    });
   }
 
   #decided(event) {
     if (this.#method !== 'handle') return this.#plugin[this.#method]([event])[0];
-    try {
-      return { tag: 'ok', val: this.#plugin.handle(event) };
-    } catch (failure) {
-      return { tag: 'err', val: failure };
-    }
+    return outcomeOf(() => this.#plugin.handle(event));
   }
 
   /** The answer in the form of the cases. A destination that is not declared fails the event. */
@@ -105,14 +122,27 @@ export class Harness {
   }
 }
 
+/** What a function of the contract returns or throws, as a `result` or a promise of one. */
+function outcomeOf(call) {
+  const succeed = (val) => ({ tag: 'ok', val });
+  const fail = (val) => ({ tag: 'err', val });
+  try {
+    const returned = call();
+    return returned instanceof Promise ? returned.then(succeed, fail) : succeed(returned);
+  } catch (failure) {
+    return fail(failure);
+  }
+}
+
 export function testCases(Plugin, file) {
   const { cases, old_state: old, ...setup } = JSON.parse(readFileSync(file, 'utf8'));
   const harness = new Harness(Plugin, setup);
   const values = Object.entries(old ?? {}).map(([key, text]) => [key, JSON.parse(text)]);
-  const { reject } = old ? harness.migrate(Object.fromEntries(values)) : {};
+  const migration = old ? harness.migrate(Object.fromEntries(values)) : {};
   for (const { name, event, expect } of cases) {
-    test(name ?? JSON.stringify(event), () => {
-      const answer = reject ? { reject } : harness.run(event);
+    test(name ?? JSON.stringify(event), async () => {
+      const { reject } = await migration;
+      const answer = reject ? { reject } : await harness.run(event);
       if (!fits(expect, answer)) assert.deepEqual(answer, expect);
     });
   }

@@ -1,0 +1,2 @@
+// `node:timers`.
+module.exports = { ...require('../async/queue.js') };
