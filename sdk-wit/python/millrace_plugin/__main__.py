@@ -1,6 +1,6 @@
 """Makes a component of a plugin: python3 -m millrace_plugin [MODULE] [COMPONENT]"""
 
-import re
+import json
 import shutil
 import subprocess
 import sys
@@ -9,7 +9,9 @@ from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from .digest import INPUTS_FILE, custom_section, source_digest
+from .dependencies import declarations
+from .digest import custom_section, source_digest
+from .exchange import DECLARATIONS_FILE, FAILURE_FILE, WARNINGS_FILE
 from .instance import METHODS, has_timers, kind_of
 from .plugin import Migrating, Plugin
 
@@ -26,7 +28,7 @@ sys.pycache_prefix = "/no-cache"
 
 from millrace_plugin.snapshot import load
 
-WitWorld = load({module!r}, {name!r}, os.path.join(os.path.dirname(__file__), {inputs!r}))
+WitWorld = load({module!r}, {name!r}, os.path.dirname(__file__))
 """
 
 WORLD = """\
@@ -64,16 +66,7 @@ def explained(output: str) -> str:
     """The cause of a failed build, without the backtrace of the interpreter."""
     start = max(output.find("AssertionError: "), 0)
     cause = output[start:].removeprefix("AssertionError: ").partition("\nCaused by:")[0].strip()
-    missing = re.search(r"ModuleNotFoundError: No module named '([^']+)'\Z", cause)
-    # Numbered folders hold the project and its packages; the standard library is elsewhere.
-    importers = re.findall(r'File "/\d+/([^"]+)", line (\d+)', cause)
-    if not (missing and importers):
-        return cause.partition("\nStack backtrace:")[0]
-    file, line = importers[-1]
-    return (
-        f"{file}:{line} needs the module {missing[1]}, which is not available in WebAssembly.\n"
-        "Plugins cannot use native modules: choose a package in pure Python that does not need it."
-    )
+    return cause.partition("\nStack backtrace:")[0]
 
 
 def write_wit(wit: Path, plugin: type[Plugin]) -> None:
@@ -97,8 +90,10 @@ def main(module: str = "plugin", target: str = "plugin.wasm") -> None:
         sys.exit("a build tool is missing:\n  pip install componentize-py==0.25.1 tzdata")
     plugin = plugin_in(module.removesuffix(".py"))
     with TemporaryDirectory() as folder:
-        app = APP.format(module=plugin.__module__, name=plugin.__name__, inputs=INPUTS_FILE)
+        app = APP.format(module=plugin.__module__, name=plugin.__name__)
         Path(folder, "millrace_app.py").write_text(app)
+        declared = declarations(Path("requirements.txt"))
+        Path(folder, DECLARATIONS_FILE).write_text(json.dumps(declared))
         wit = Path(folder, "wit")
         write_wit(wit, plugin)
         paths = ["-p", ".", "-p", str(SDK), "-p", folder]
@@ -106,7 +101,9 @@ def main(module: str = "plugin", target: str = "plugin.wasm") -> None:
         line = [sys.executable, "-c", COMPONENTIZE, *command, *paths, "-o", target]
         built = subprocess.run(line, stderr=subprocess.PIPE, text=True)
         if built.returncode != 0:
-            sys.exit(explained(built.stderr))
+            failure = Path(folder, FAILURE_FILE)
+            sys.exit(failure.read_text("utf-8") if failure.exists() else explained(built.stderr))
+        sys.stderr.write(Path(folder, WARNINGS_FILE).read_text("utf-8"))
 
         section = custom_section(source_digest(Path(folder)))
         with open(target, "ab") as component:

@@ -12,7 +12,7 @@ from componentize_py_types import Err, Ok
 from wit_world.imports import insecure
 from wit_world.imports import types as wit
 
-from . import entropy
+from . import causes, entropy
 from .answer import SAME, Change, Output, text
 from .failure import Problem, Reject, Retry
 from .instance import METHODS, Forms, Instance, has_timers, kind_of
@@ -45,6 +45,11 @@ def component(plugin: type[Plugin]) -> type:
             )
         except Problem as problem:
             raise Err([wit.Problem(problem.pointer, problem.message)]) from problem
+        except Exception as error:
+            if cause := causes.at_event(error):
+                detail = text(f"{type(error).__name__}: {error}; {cause}")
+                raise Err([wit.Problem("", detail)]) from error
+            raise
         return wit.Wishes(list(instance.wishes.attributes), instance.wishes.body)
 
     def decide(handed: Any) -> Any:

@@ -8,10 +8,9 @@ from hashlib import sha256
 from importlib.metadata import version
 from pathlib import Path
 
-SECTION_NAME = b"millrace-source-digest"
+from .exchange import INPUTS_FILE
 
-INPUTS_FILE = "inputs.txt"
-"""The file in the build folder to which the interpreter writes what it has read."""
+SECTION_NAME = b"millrace-source-digest"
 
 BUILD_SCRIPT = Path(__file__).with_name("__main__.py")
 """It holds the build options."""

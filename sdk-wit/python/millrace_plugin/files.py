@@ -3,6 +3,7 @@
 import builtins
 import io
 import os
+import re
 import sys
 import zlib
 from collections.abc import Callable, Iterator, Sequence
@@ -17,20 +18,30 @@ BYTES_MAX = 8 << 20
 SKIPPED_SUFFIXES = (".pyc", ".pyi", ".so", ".pyd", ".pyx", ".c", ".h")
 SKIPPED_FOLDERS = ("__pycache__", "tests", "node_modules")
 
+MOUNT = re.compile(r"/\d+/(.*/(site|dist)-packages/)?")
+"""The start of a path in the project or its packages, which componentize-py mounts by number."""
+
 embedded: dict[str, bytes] = {}
 """The compressed files by their build-time paths, which `__file__` still refers to."""
 
+omitted: set[str] = set()
+"""The paths of the files that exceeded the limit."""
+
 
 def embed(folders: Sequence[str]) -> None:
-    """Embeds the files in these folders, except for the sources of loaded modules."""
+    """Embeds the files in these folders, except for the sources of loaded modules.
+
+    The files of an earlier call keep their share of the limit.
+    """
     modules = [module for module in sys.modules.values() if type(module) is ModuleType]
     loaded = {vars(module).get("__file__") for module in modules}
-    bytes_left = BYTES_MAX
-    paths = {path for folder in folders for path in walk(folder)} - loaded
+    bytes_left = BYTES_MAX - sum(map(len, embedded.values()))
+    paths = {path for folder in folders for path in walk(folder)} - loaded - embedded.keys()
     # Small files first, so that one large file does not displace all others.
     for size, path in sorted((os.path.getsize(path), path) for path in paths):
         if size > bytes_left:
-            break
+            omitted.add(path)
+            continue
         with open(path, "rb") as file:
             embedded[path] = zlib.compress(file.read())
         bytes_left -= len(embedded[path])
@@ -46,11 +57,21 @@ def walk(folder: str) -> Iterator[str]:
             yield os.path.normpath(entry.path)
 
 
+def unmounted(path: str) -> str | None:
+    """Returns the path from its top-level module on, or `None` for the standard library's."""
+    mount = MOUNT.match(path)
+    return path[mount.end() :] if mount else None
+
+
+def normalized(path: Any) -> str:
+    return os.path.normpath(os.fsdecode(path))
+
+
 def read(path: Any) -> bytes | None:
     """Returns the contents of an embedded file, or `None` if there is no such file."""
     if isinstance(path, int):  # a file descriptor
         return None
-    compressed = embedded.get(os.path.normpath(os.fsdecode(path)))
+    compressed = embedded.get(normalized(path))
     return None if compressed is None else zlib.decompress(compressed)
 
 
@@ -86,10 +107,6 @@ def install() -> None:
         with open_embedded(path, "rb") as file:
             return bytes(file.read())
 
-    def or_embedded(test: Callable[[Any], bool]) -> Callable[[Any], bool]:
-        return lambda path: test(path) or read(path) is not None
-
     vars(io)["open"] = vars(builtins)["open"] = open_embedded
-    vars(os.path).update(exists=or_embedded(os.path.exists), isfile=or_embedded(os.path.isfile))
     SourceFileLoader.get_data = get_data  # type: ignore[assignment]
     sys.meta_path.append(Finder)

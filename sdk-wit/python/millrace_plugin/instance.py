@@ -1,11 +1,12 @@
 """A plugin that decides about events: what components and tests have in common."""
 
 import logging
+import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from . import jsontext, lookups
+from . import causes, jsontext, lookups
 from .answer import Change, destinations, encoded, encoded_output
 from .event import Event, Handed
 from .failure import Reject, Retry
@@ -137,4 +138,7 @@ def failures() -> Iterator[None]:
         raise
     except Exception as error:
         log.exception("a plugin raised what is neither Reject nor Retry")
-        raise Reject("uncaught_error", f"{type(error).__name__}: {error}") from error
+        detail = f"{type(error).__name__}: {error}"
+        if sys.platform == "wasi" and (cause := causes.at_event(error)):
+            detail += f"; {cause}"
+        raise Reject("uncaught_error", detail) from error

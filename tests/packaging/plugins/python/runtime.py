@@ -1,11 +1,13 @@
 """The SDK's example, with checks of the runtime. The result of a check is a rejection."""
 
+import os
 import random
+import ssl
 import uuid
 from datetime import datetime
 from importlib import import_module, resources
 from pathlib import Path
-from pkgutil import get_data
+from pkgutil import get_data, iter_modules
 from random import randrange
 
 import rules
@@ -31,6 +33,38 @@ def seeded():
     return random.random() == random.Random(1).random()
 
 
+def fallback():
+    try:
+        import ssl
+    except ImportError:
+        return "no ssl"
+    return ssl
+
+
+def unused():
+    import bz2  # noqa: F401
+    import lzma  # noqa: F401
+
+    return "tolerated"
+
+
+def listing():
+    folder = Path(rules.__file__).parent
+    return (
+        os.listdir(folder),
+        [path.name for path in folder.glob("*.json") if path.is_file()],
+        [module.name for module in iter_modules(rules.__path__)],
+        [len(names) for _, _, names in os.walk(folder)],
+    )
+
+
+def failure(action):
+    try:
+        return action()
+    except ImportError as error:
+        return str(error)
+
+
 CHECKS = {
     "strptime": lambda: datetime.strptime("3 March 2026", "%d %B %Y").date(),
     "codecs": lambda: b"\x80".decode("cp1252") + b"\xd6\xd0".decode("gbk"),
@@ -43,6 +77,10 @@ CHECKS = {
     "beside a package": lambda: Path(__file__).with_name("cases.json").exists(),
     "random": lambda: (random.random(), randrange(1000), str(uuid.uuid4())),
     "seeded": seeded,
+    "fallback": fallback,
+    "unused": unused,
+    "used": lambda: failure(ssl.create_default_context),
+    "listing": listing,
 }
 
 
