@@ -75,3 +75,10 @@ test('a module that throws in the engine fails the build with its file and line'
   const source = `${PLUGIN}\nconst answer = fetch.name;`;
   await assert.rejects(build('throwing', { source }), /fetch is not defined\n.*\(index\.js:6\)/);
 });
+
+test('a top-level await runs during the build, and its failure names the line', async () => {
+  const source = `${PLUGIN.replace('matches()', 'async matches()')}
+    const delay = await new Promise((resolve) => setTimeout(resolve, 5, 'awaited'));
+    if (!globalThis.process) throw new Error(delay);`;
+  await assert.rejects(build('awaiting', { source }), /awaited\n.*\(index\.js:7\)/);
+});

@@ -33,7 +33,7 @@ async function project(files) {
 
   async function run() {
     const { globals } = needs;
-    const options = { define: marking(globals.hidden), prelude: globalsModule(globals) };
+    const options = { define: marking(globals.hidden), prelude: await globalsModule(globals) };
     const { code } = await bundle(`import '${PRELUDE}'; ${entry}`, root, out, options);
     const ofEngine = `Uint8Array.fromBase64 = (text) => Uint8Array.from(decode(text));`;
     const scope = { atob, btoa, decode: (text) => Buffer.from(text, 'base64') };

@@ -98,7 +98,7 @@ async function inspect(file, root, jsPath) {
 
 /** The code that the engine loads, and its source map. */
 async function bundleForEngine(contents, root, jsPath, { globals, mayAwait }) {
-  const options = { define: marking(globals.hidden), prelude: globalsModule(globals) };
+  const options = { define: marking(globals.hidden), prelude: await globalsModule(globals) };
   const { code, map } = await bundle(contents, root, jsPath, options);
   const bundled = { code: hideFromTypeof(code), map };
   return mayAwait ? lowerAsync(bundled) : bundled;

@@ -45,11 +45,29 @@ export async function bundle(contents, root, outfile, options = {}) {
     code = code.replaceAll(`  "${path}"(`, () => `  "${name}"(`);
   }
 
-  /** @type {{sources: string[], mappings: string}} */
-  const { sources, mappings } = JSON.parse(await readFile(`${outfile}.map`, 'utf8'));
+  /** @type {{sources: string[], names: string[], mappings: string}} */
+  const map = JSON.parse(await readFile(`${outfile}.map`, 'utf8'));
   const mapFolder = dirname(realOutfile);
-  const names = sources.map((url) => portableName(resolve(mapFolder, decodeURI(url)), realRoot));
-  return { code, map: { sources: names, mappings }, files, usesNode: supplied.size > 0 };
+  const paths = map.sources.map((url) => resolve(mapFolder, decodeURI(url)));
+  const sources = paths.map((path) => portableName(path, realRoot));
+  return { code, map: { ...map, sources }, files, usesNode: supplied.size > 0 };
+}
+
+/**
+ * Returns one of the SDK's modules with its packages, as short CommonJS code.
+ * @param {string} path
+ * @returns {Promise<string>}
+ */
+export async function minified(path) {
+  const { outputFiles } = await build({
+    entryPoints: [resolve(SDK_SOURCES, path)],
+    bundle: true,
+    format: 'cjs',
+    minify: true,
+    write: false,
+    logLevel: 'silent',
+  }).catch(throwReadably);
+  return outputFiles[0].text;
 }
 
 /**
@@ -143,9 +161,17 @@ async function runEsbuild(contents, root, outfile, { isForNode, define, plugins 
       logLevel: 'silent',
     });
   } catch (error) {
-    const { errors } = /** @type {{errors?: Message[]}} */ (error);
-    throw errors ? new Error(errors.map(formatError).join('\n')) : error;
+    return throwReadably(error);
   }
+}
+
+/**
+ * @param {unknown} error
+ * @returns {never}
+ */
+function throwReadably(error) {
+  const { errors } = /** @type {{errors?: Message[]}} */ (error);
+  throw errors ? new Error(errors.map(formatError).join('\n')) : error;
 }
 
 /** @typedef {{text: string, location: {file: string, line: number} | null}} Message */

@@ -2,6 +2,7 @@
 //
 // Packages choose their code by tests such as `typeof Buffer`. So that a global for one file does
 // not change the results of another, it is usually hidden: it works, but `typeof` does not see it.
+import { minified } from './bundle.js';
 import { SDK_PREFIX } from './stack.js';
 
 /** What free variables are renamed with. It is as long as `globalThis.`, which keeps columns. */
@@ -111,18 +112,29 @@ export function globalsFor(files, { isAsync, usesNode }) {
  * Returns a module that defines globals. A plugin's own polyfill replaces the SDK's.
  * @param {Globals} globals
  */
-export function globalsModule({ hidden, visible }) {
-  const imports = [...hidden, ...visible].map((name) => {
-    return `import { ${name} } from '${SOURCES[name]}';`;
-  });
+export async function globalsModule({ hidden, visible }) {
+  const definitions = [];
+  for (const name of [...hidden, ...visible]) {
+    const isLazy = name === 'Buffer' && hidden.includes(name);
+    definitions.push(isLazy ? await lazyBuffer() : `import { ${name} } from '${SOURCES[name]}';`);
+  }
+
   const accessors = hidden.map(
     (name) => `Object.defineProperty(globalThis, '${MARK}${name}', {
-      get: () => globalThis.${name} ?? ${name},
+      get: () => globalThis.${name} ?? ${name === 'Buffer' ? 'loadBuffer()' : name},
       set: (value) => { globalThis.${name} = value; },
     });`,
   );
   const assignments = visible.map((name) => `globalThis.${name} = ${name};`);
-  return [...imports, ...accessors, ...assignments].join('\n');
+  return [...definitions, ...accessors, ...assignments].join('\n');
+}
+
+/** Many packages use `Buffer` only for rare inputs, and its text is smaller than its objects. */
+async function lazyBuffer() {
+  const source = `${await minified(SOURCES.Buffer)}; return module.exports.Buffer;`;
+  return `let loaded;
+    const source = ${JSON.stringify(source)};
+    const loadBuffer = () => (loaded ??= new Function('module', source)({}));`;
 }
 
 /**

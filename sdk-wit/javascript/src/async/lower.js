@@ -1,7 +1,6 @@
 // Compiles a bundle's `async` functions to generators, which use the global `Promise`. The engine's
 // own `await` would use promises whose callbacks never run: see `promise.js`.
 import { transform } from 'esbuild';
-import { SDK_PREFIX } from '../stack.js';
 
 /** @typedef {{code: string, map: import('../sourcemap.js').SourceMap}} Bundle */
 
@@ -48,8 +47,9 @@ async function lowerAsFunction({ code, map }) {
 /** @param {Bundle} bundle */
 async function lower({ code, map }) {
   // esbuild treats the names of sources as URLs, and leaves numbers as they are.
-  const numbered = { ...map, version: 3, sources: map.sources.map((_, index) => `${index}`) };
-  const url = `data:application/json;base64,${btoa(JSON.stringify(numbered))}`;
+  const numbered = { ...map, sources: map.sources.map((_, index) => `${index}`) };
+  const base64 = Buffer.from(JSON.stringify(numbered)).toString('base64');
+  const url = `data:application/json;base64,${base64}`;
   const lowered = await transform(`${code}\n//# sourceMappingURL=${url}`, {
     format: 'esm',
     supported: { 'async-await': false },
@@ -60,6 +60,6 @@ async function lower({ code, map }) {
 
   /** @type {Bundle['map']} */
   const { sources, mappings } = JSON.parse(lowered.map);
-  const names = sources.map((index) => map.sources[Number(index)] ?? `${SDK_PREFIX}helpers`);
+  const names = sources.map((index) => map.sources[Number(index)]);
   return { code: lowered.code, map: { sources: names, mappings } };
 }

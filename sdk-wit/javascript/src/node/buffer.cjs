@@ -36,5 +36,8 @@ Bytes.prototype.toString = function (encoding, start, end) {
   return text.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
 };
 
+// Packages recognize a buffer by the name of its class, which the bundler changes.
+Object.defineProperty(Bytes, 'name', { value: 'Buffer' });
+
 const constants = { MAX_LENGTH: buffer.kMaxLength, MAX_STRING_LENGTH: 2 ** 30 - 1 };
 module.exports = Object.assign(buffer, { atob, btoa, constants });
