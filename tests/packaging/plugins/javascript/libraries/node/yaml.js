@@ -1,0 +1,3 @@
+import { parse } from 'yaml';
+
+export default () => parse('a: [1, {b: é}]');

@@ -1,0 +1,3 @@
+import Handlebars from 'handlebars';
+
+export default () => Handlebars.compile('Hello, {{name}}')({ name: '<Ann>' });

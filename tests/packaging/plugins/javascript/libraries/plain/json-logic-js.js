@@ -1,0 +1,3 @@
+import logic from 'json-logic-js';
+
+export default () => logic.apply({ '+': [{ var: 'a' }, 2] }, { a: 1 });
