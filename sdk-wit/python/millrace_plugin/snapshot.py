@@ -5,6 +5,7 @@ import json
 import os
 import sys
 from collections import Counter
+from contextlib import suppress
 from importlib import import_module
 from types import ModuleType
 from typing import Any
@@ -105,5 +106,10 @@ def package_folders() -> list[str]:
         for name, module in sys.modules.items()
         if name.partition(".")[0] not in skipped and isinstance(module, ModuleType)
     ]
-    found = {folder for path in paths for folder in path if os.path.isdir(folder)}
+
+    found: set[str] = set()
+    for path in paths:
+        # A namespace package cannot compute its path if the import of its parent has failed.
+        with suppress(KeyError):
+            found.update(filter(os.path.isdir, path))
     return [folder for folder in found if os.path.dirname(folder) not in found]
