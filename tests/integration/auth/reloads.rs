@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use millrace_tests::{Broker, Certificates, Cli, eventually, millrace};
+use millrace_tests::{Broker, Certificates, Cli, eventually, faketime, millrace};
 
 use crate::scene::{TOKEN, file_of_tokens, guarded};
 
@@ -56,7 +56,7 @@ fn an_expired_certificate_does_not_replace_a_valid_one() {
 
     // The file serves both clients and peers, so each line comes twice.
     fs::remove_file(path("node-1.pem")).unwrap();
-    let in_the_past = Cli::program("faketime").line("-f -400d").arg(millrace());
+    let in_the_past = Cli::program(millrace()).envs(faketime::environment("-400d"));
     in_the_past
         .line("cert cluster --node 1=localhost")
         .arg(certificates.folder())

@@ -1,4 +1,7 @@
 //! Processes with another time of day, through libfaketime.
+//!
+//! Do not use its program `faketime`: it fails if a killed process with the same id has left the
+//! library's semaphore behind. The library itself tolerates that.
 
 use std::path::PathBuf;
 
