@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 
 use super::template::{Language, SDK, World, name_of};
-use super::{cargo, sdk};
+use super::{cargo, go, sdk};
 use crate::failure::Usage;
 use crate::output;
 
@@ -77,6 +77,7 @@ fn missing_tools(language: Language) -> Option<&'static str> {
         Language::C => Some(C_TOOLS),
         Language::Javascript => Some("npm install"),
         Language::Python => Some(PYTHON_TOOLS),
+        Language::Go => go::check_version(Path::new(".")).err().map(|_| go::REMEDY),
     }
 }
 

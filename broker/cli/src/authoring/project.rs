@@ -1,13 +1,12 @@
 //! Builds and tests a plugin project with the tools of its language.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
 
-use super::cargo;
+use super::{cargo, go, tool};
 use crate::output;
 
 /// The file to which all languages except Rust write the component.
@@ -20,14 +19,17 @@ enum BuildSystem {
     Make,
     Npm,
     Python,
+    Go,
 }
 
-/// The file that identifies each build system.
-const MARKERS: [(&str, BuildSystem); 4] = [
+/// The file that identifies each build system. The first match counts, so a Go module can have a
+/// build of its own in a `Makefile`.
+const MARKERS: [(&str, BuildSystem); 5] = [
     ("Cargo.toml", BuildSystem::Cargo),
     ("Makefile", BuildSystem::Make),
     ("package.json", BuildSystem::Npm),
     ("plugin.py", BuildSystem::Python),
+    ("go.mod", BuildSystem::Go),
 ];
 
 #[derive(Debug, Args)]
@@ -48,14 +50,15 @@ pub(crate) fn build(args: &BuildArgs) -> Result<()> {
 /// # Errors
 /// When the directory has no plugin, a tool is missing, or the plugin does not compile.
 pub(crate) fn compile(dir: &Path) -> Result<PathBuf> {
+    let component = dir.join(COMPONENT);
     let command_line: &[&str] = match build_system(dir)? {
         BuildSystem::Cargo => return cargo::compile(dir),
+        BuildSystem::Go => return go::compile(dir, &component).map(|()| component),
         BuildSystem::Make => &["make", "--silent"],
         BuildSystem::Npm => &["npm", "run", "--silent", "build"],
         BuildSystem::Python => &["python3", "-m", "millrace_plugin"],
     };
     run(dir, command_line, &[])?;
-    let component = dir.join(COMPONENT);
     if !component.is_file() {
         let command_line = command_line.join(" ");
         bail!(
@@ -77,6 +80,7 @@ pub(crate) fn test(dir: &Path, extra_arguments: &[String]) -> Result<()> {
         BuildSystem::Make => return Ok(()),
         BuildSystem::Npm => &["npm", "test", "--silent", "--"],
         BuildSystem::Python => &["python3", "-m", "unittest"],
+        BuildSystem::Go => &["go", "test", "./..."],
     };
     run(dir, command_line, extra_arguments)
 }
@@ -96,26 +100,19 @@ fn build_system(dir: &Path) -> Result<BuildSystem> {
         let dir = dir.display();
         bail!("the plugin's dependencies in {dir} are not installed\n  npm install");
     }
+    if *build_system == BuildSystem::Go {
+        go::check_version(dir)?;
+    }
     Ok(*build_system)
 }
 
-/// Runs a tool in `dir`. Its output goes to standard error, which keeps standard output for
-/// results.
 fn run(dir: &Path, command_line: &[&str], extra_arguments: &[String]) -> Result<()> {
-    let (tool, fixed_arguments) = command_line
+    let (program, fixed_arguments) = command_line
         .split_first()
         .context("the command line is empty")?;
-    let mut command = Command::new(tool);
-    command
-        .args(fixed_arguments)
-        .args(extra_arguments)
-        .current_dir(dir);
-    let status = command.stdout(io::stderr()).status();
-    let status = status.with_context(|| format!("cannot run {tool}; is it installed?"))?;
-    if !status.success() {
-        bail!("`{}` failed in {}", command_line.join(" "), dir.display());
-    }
-    Ok(())
+    let mut command = Command::new(program);
+    command.args(fixed_arguments).args(extra_arguments);
+    tool::run(&mut command, &command_line.join(" "), dir)
 }
 
 #[cfg(test)]

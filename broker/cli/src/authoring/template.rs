@@ -30,6 +30,9 @@ pub(crate) enum Language {
     /// Requires Python and componentize-py
     #[value(alias = "py")]
     Python,
+    /// Requires Go 1.24 or newer
+    #[value(alias = "golang")]
+    Go,
 }
 
 /// The directory of the SDK inside a plugin project.
@@ -92,6 +95,12 @@ impl Language {
                 ("plugin.py", text_of!(world, "py")),
                 ("test_plugin.py", text!("test_plugin.py")),
             ],
+            Self::Go => vec![
+                (".gitignore", "plugin.wasm\n"),
+                ("go.mod", text!("go.mod")),
+                ("plugin.go", text_of!(world, "go")),
+                ("plugin_test.go", text_of!(world, "test.go")),
+            ],
         };
         files.push(("tests/cases.json", text_of!(world, "cases.json")));
         files
@@ -104,6 +113,7 @@ impl Language {
             Self::C => "plugin.c",
             Self::Javascript => "index.js",
             Self::Python => "plugin.py",
+            Self::Go => "plugin.go",
         }
     }
 }

@@ -29,7 +29,7 @@ impl Datetime {
 /// Links `wasi:clocks/monotonic-clock`. Every timer is ready at once.
 pub(super) fn monotonic(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     interface.func_wrap("now", |store: Store<'_>, ()| {
-        Ok((store.data().now().0.saturating_mul(NS_PER_MS),))
+        Ok((monotonic_ns(store.data().now().0),))
     })?;
     interface.func_wrap("resolution", |_: Store<'_>, ()| Ok((NS_PER_MS,)))?;
     for subscribe in ["subscribe-instant", "subscribe-duration"] {
@@ -38,10 +38,25 @@ pub(super) fn monotonic(interface: &mut LinkerInstance<'_, Guest>) -> Result<()>
     Ok(())
 }
 
+/// Never zero, as it would be during startup: Go's runtime aborts on that.
+fn monotonic_ns(ms: u64) -> u64 {
+    ms.saturating_mul(NS_PER_MS).max(1)
+}
+
 /// Links `wasi:clocks/wall-clock`.
 pub(super) fn wall(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     interface.func_wrap("now", |store: Store<'_>, ()| {
         Ok((Datetime::from_ms(store.data().now().0),))
     })?;
     interface.func_wrap("resolution", |_: Store<'_>, ()| Ok((Datetime::from_ms(1),)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_monotonic_clock_is_not_zero_during_startup() {
+        assert_eq!([0, 2].map(monotonic_ns), [1, 2_000_000]);
+    }
 }
