@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod author;
+mod costs;
 pub(crate) mod expressions;
 pub(crate) mod hostile;
 pub(crate) mod logs;

@@ -77,6 +77,7 @@ fn put_plugin((plugin, world): (&str, World), version: &str) -> Proposal {
         digest: "sha256:0".to_owned(),
         bytes: component.len() as u64,
         uploaded_at: Timestamp(0),
+        declared_version: None,
         description: Description {
             world,
             imports: Vec::from_iter(has_timers.then(|| format!("{IMPORT}0"))),

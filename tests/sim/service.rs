@@ -16,7 +16,7 @@ use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::printout::Printouts;
 use millrace_model::ports::{CatalogCopy, ClusterStatus, LeasedEvent, Relay};
-use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
+use millrace_model::rollout::trial::{TrialRequest, TrialRun};
 use millrace_model::router::{
     Admitted, ConfigureError, Inspection, InvalidComponent, PlanError, PlanScope, Rejection,
     TopicRules,
@@ -136,7 +136,7 @@ impl Router for Plugins {
         Arc::new(Self)
     }
 
-    fn trial(&self, _: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>> {
+    fn trial(&self, _: TrialRequest) -> BoxFuture<'_, Result<TrialRun, PlanError>> {
         Box::pin(async { Ok(Vec::new()) })
     }
 

@@ -3,6 +3,7 @@
 //!
 //! The other subcommands are in `authoring` and `rollout`, which it may use.
 
+mod cost;
 mod inline_lookups;
 mod logs;
 mod remote;
@@ -82,7 +83,7 @@ pub(crate) enum PluginVerb {
         #[arg(value_parser = PluginVersion::exact)]
         plugin: PluginVersion,
     },
-    /// Show the log of a plugin version
+    /// Show the log of a plugin, or of one version of it
     Logs(logs::LogsArgs),
     /// Publish an event and show how each subscription and plugin handled it
     Explain(PublishArgs),

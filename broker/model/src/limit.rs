@@ -300,6 +300,13 @@ pub const PLUGIN_CALL_MS_MAX: u64 = 100;
 /// WebAssembly instructions of one call of a plugin.
 pub const PLUGIN_CALL_FUEL_MAX: u64 = 1_000_000_000;
 
+/// Running time of each phase of a plugin's setup, in milliseconds: startup, `describe` and
+/// `configure`. A new instance's first call gets it on top of its own.
+pub const PLUGIN_SETUP_MS_MAX: u64 = 10 * PLUGIN_CALL_MS_MAX;
+
+/// WebAssembly instructions of each of these phases.
+pub const PLUGIN_SETUP_FUEL_MAX: u64 = 10 * PLUGIN_CALL_FUEL_MAX;
+
 /// A call gets its time and instructions once for each started unit of data in its largest event.
 pub const PLUGIN_CALL_UNIT_BYTES: usize = 16 * 1024;
 

@@ -118,7 +118,7 @@ pub use rollout::rehearse::backtest::preview::{
     Preview, PreviewOutput, PreviewResult, PreviewedEvent,
 };
 pub use rollout::rehearse::backtest::registry::Backtests;
-pub use rollout::rehearse::trial::TrialResult;
+pub use rollout::rehearse::trial::{TrialReport, TrialResult};
 pub use rollout::released::planned_impact::Impact;
 pub use rollout::released::redo::{ConsumedEvent, ConsumedPage, RedoRequest, RedoStatus};
 pub use service::dry_run::DryRunRights;

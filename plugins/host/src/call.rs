@@ -14,6 +14,8 @@ pub(crate) mod binding;
 pub(crate) mod inspect;
 pub(crate) mod instance_metrics;
 pub(crate) mod isolation;
+pub(crate) mod meter;
 pub(crate) mod plan_budget;
+pub(crate) mod setups;
 pub(crate) mod shared;
 pub(crate) mod side_lane;

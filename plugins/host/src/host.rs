@@ -11,7 +11,7 @@ use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::observe::printout::Printouts;
 use millrace_model::ports::LocalPlugins;
 use millrace_model::rollout::change::Trace;
-use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
+use millrace_model::rollout::trial::{TrialRequest, TrialRun};
 use millrace_model::router::{
     Admitted, ConfigureError, Cost, Inspection, InvalidComponent, MigrateRequest, Migrated, Plan,
     PlanError, PlanRequest, TopicRules,
@@ -242,7 +242,7 @@ impl Router for Host {
         Box::pin(self.try_configuration(version, binding, destinations))
     }
 
-    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>> {
+    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<TrialRun, PlanError>> {
         Box::pin(async move { trial::run(&self.shared, &request).await })
     }
 

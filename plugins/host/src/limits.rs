@@ -43,8 +43,8 @@ pub struct Limits {
     /// Running time of one call, excluding waits. Checked about once a millisecond. This limit and
     /// `fuel_max` grow with [`limit::plugin_call_units`].
     pub run_time_max: Duration,
-    /// Running time for each of instantiating, describing and configuring. Interpreters start
-    /// slowly.
+    /// Running time for each of instantiating, describing and configuring. A new instance's first
+    /// call may get it too. Each of these phases has ten times `fuel_max`.
     pub start_time_max: Duration,
     /// Instructions of one call, as wasmtime counts them. Unlike a limit of time, it stops a call
     /// at the same point on every machine.
@@ -148,7 +148,7 @@ impl Default for Limits {
             memories_max: 4,
             tables_max: 32,
             run_time_max: Duration::from_millis(limit::PLUGIN_CALL_MS_MAX),
-            start_time_max: Duration::from_secs(1),
+            start_time_max: Duration::from_millis(limit::PLUGIN_SETUP_MS_MAX),
             fuel_max: limit::PLUGIN_CALL_FUEL_MAX,
             output_bytes_max: limit::PLUGIN_OUTPUT_BYTES_MAX,
             batch_events_max: 64,

@@ -7,6 +7,7 @@
 //!
 //! This folder knows nothing of subscriptions or plans. It may use `observe`.
 
+pub(crate) mod allowance;
 pub(crate) mod clock;
 pub(crate) mod compiled;
 pub(crate) mod configured;
@@ -25,5 +26,6 @@ pub(crate) mod random;
 pub(crate) mod sandbox;
 pub(crate) mod slow_lane;
 pub(crate) mod state;
+mod stopwatch;
 mod timers;
 pub(crate) mod wasi;

@@ -15,7 +15,8 @@ pub use self::brokers::{
     TOKEN, audit, cli_stdout, file_of_tokens, guarded, refused, run, three_groups, words,
 };
 pub use self::plugins::{
-    french, gate_text, jq, moody_text, orders, padded, rules, shipped, upload, upload_version,
+    french, gate_text, jq, lazy_text, moody_text, orders, padded, rules, shipped, upload,
+    upload_version,
 };
 pub use crate::client::{BATCH, STRUCTURED};
 

@@ -145,6 +145,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("list_plugins", &["plugin:list plugin/*"]),
     ("get_plugin", &["plugin:get plugin/p"]),
     ("get_plugin_version", &["plugin:get plugin/p"]),
+    ("get_all_plugin_logs", &["plugin:get plugin/p", "subscription:get subscription/*"]),
     ("get_plugin_logs", &["plugin:get plugin/p", "subscription:get subscription/*"]),
     ("try_plugin", &["plugin:use plugin/p"]),
     ("put_plugin_version", &["plugin:put plugin/p"]),

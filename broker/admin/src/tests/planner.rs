@@ -11,7 +11,7 @@ use millrace_model::event::Attribute;
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::messaging::decision::{Decision, Verdict};
 use millrace_model::observe::printout::Printouts;
-use millrace_model::rollout::trial::{PluginAnswer, TrialOutcome, TrialRequest};
+use millrace_model::rollout::trial::{PluginAnswer, TrialOutcome, TrialRequest, TrialRun};
 use millrace_model::router::{
     Admitted, ConfigureError, Explained, Inspection, InvalidComponent, Plan, PlanError,
     PlanRequest, PlanScope, Rejection, TopicRules,
@@ -93,14 +93,17 @@ impl Router for TestPlanner {
         Arc::new(Self)
     }
 
-    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>> {
+    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<TrialRun, PlanError>> {
         let remembers = request.config.0["do"] == "remember";
         let keep = |_| TrialOutcome {
             answer: PluginAnswer::Keep(true),
             alone: remembers.then_some(PluginAnswer::Keep(false)),
-            fuel: 1,
+            cost: None,
         };
-        let tried = request.events.iter().map(keep).collect();
+        let tried = TrialRun {
+            outcomes: request.events.iter().map(keep).collect(),
+            setup: None,
+        };
         Box::pin(async { Ok(tried) })
     }
 

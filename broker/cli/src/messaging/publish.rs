@@ -189,7 +189,7 @@ fn print_notes(out: Output, json: &Value, is_topic: bool) -> Result<()> {
     if is_topic && messages.iter().any(|result| result.deliveries == Some(0)) {
         failure::note(
             "0 deliveries: the event was filtered out, dropped or parked, or an asynchronous \
-             subscription takes result later; see `millrace explain TOPIC ID`",
+             subscription takes it later; see `millrace explain TOPIC ID`",
         );
     }
     note_duplicates(messages.iter().filter(|result| result.duplicate).count() as u64);

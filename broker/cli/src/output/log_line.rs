@@ -9,6 +9,7 @@ pub(crate) struct LogLine {
     at: String,
     level: String,
     text: String,
+    version: Option<String>,
     topic: Option<String>,
     subscription: Option<String>,
     event: Option<String>,
@@ -17,6 +18,16 @@ pub(crate) struct LogLine {
 
 /// Formats a line, as in `2026-01-31T12:00:00.000Z warn orders/route order-17: no tenant`.
 pub(crate) fn format(line: &LogLine) -> String {
+    format_with(line, "")
+}
+
+/// Like [`format`], with the plugin's version after the level.
+pub(crate) fn format_with_version(line: &LogLine) -> String {
+    let version = line.version.as_deref().unwrap_or_default();
+    format_with(line, &format!(" @{version}"))
+}
+
+fn format_with(line: &LogLine, version: &str) -> String {
     let subscription = line.subscription.as_deref().unwrap_or_default();
     let topic = line.topic.as_ref();
     let source = topic.map_or_else(String::new, |topic| format!(" {topic}/{subscription}"));
@@ -28,7 +39,9 @@ pub(crate) fn format(line: &LogLine) -> String {
     let LogLine {
         at, level, text, ..
     } = line;
-    output::one_line(&format!("{at} {level}{source}{events_part}: {text}"))
+    output::one_line(&format!(
+        "{at} {level}{version}{source}{events_part}: {text}"
+    ))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `plugin logs`: prints the lines that a plugin version has logged.
+//! `plugin logs`: prints the lines that a plugin has logged.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::client::response::decode;
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, shipped};
 use crate::input::values::{PluginChoice, PluginVersion};
 use crate::output::{self, Output, log_line};
 
@@ -19,10 +19,11 @@ const MISSING_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  millrace plugin logs order-router@1.0.0 --follow
+  millrace plugin logs order-router --follow
   millrace plugin logs order-router@1.0.0 --on orders/route --level warn --since 10m")]
 pub(crate) struct LogsArgs {
-    /// Name and version
+    /// NAME for all versions, or NAME@VERSION
+    #[arg(value_parser = logged)]
     plugin: PluginChoice,
     /// Only lines for this topic or subscription
     #[arg(long, value_name = "TOPIC[/SUBSCRIPTION]")]
@@ -52,29 +53,63 @@ struct Log {
 impl LogsArgs {
     /// Prints the lines that the nodes have. With `--follow`, prints new lines as they come.
     pub(super) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
-        let plugin = self.plugin.resolve(client).await;
-        let mut log: Log = client.get_as(self.endpoint(&plugin, false)).await?;
+        let mut log = self.first_page(client).await?;
         note_missing_nodes(&log);
         if !self.follow {
-            return print(out, &log, "the plugin has no retained log lines");
+            return self.print(out, &log, "the plugin has no retained log lines");
         }
         loop {
-            print(out, &log, "")?;
+            self.print(out, &log, "")?;
             self.since = Some(log.next);
             if log.missing.is_some() {
                 tokio::time::sleep(MISSING_PAUSE).await;
             }
-            log = client.get_as(self.endpoint(&plugin, true)).await?;
+            log = client.get_as(self.endpoint(true)).await?;
         }
     }
 
-    fn endpoint(&self, plugin: &PluginVersion, follows: bool) -> Endpoint {
+    async fn first_page(&mut self, client: &mut Client) -> Result<Log> {
+        let page = client.get_as(self.endpoint(false)).await;
+        let is_shipped = !shipped::versions(&self.plugin.name).is_empty();
+        if page.is_ok() || self.plugin.version.is_some() || !is_shipped {
+            return page;
+        }
+
+        // Before format 7, a broker has logs only by version.
+        self.plugin.version = Some(self.plugin.resolve(client).await.version);
+        client.get_as(self.endpoint(false)).await
+    }
+
+    fn print(&self, out: Output, log: &Log, empty: &str) -> Result<()> {
+        let mut text = String::new();
+        for line in &log.items {
+            let formatted = if out.is_json() {
+                output::safe_json(&line.to_string())
+            } else if self.plugin.version.is_some() {
+                log_line::format(&decode(line)?)
+            } else {
+                log_line::format_with_version(&decode(line)?)
+            };
+            text.push_str(&formatted);
+            text.push('\n');
+        }
+        if log.items.is_empty() && !empty.is_empty() && !out.is_json() {
+            text = format!("{empty}\n");
+        }
+        output::write(text.as_bytes())
+    }
+
+    fn endpoint(&self, follows: bool) -> Endpoint {
         let on = self.on.as_deref();
         let (topic, subscription) = match on.and_then(|on| on.split_once('/')) {
             Some((topic, subscription)) => (Some(topic), Some(subscription)),
             None => (on, None),
         };
-        let logs = plugin.endpoint().then("logs");
+        let name = self.plugin.name.as_str();
+        let logs = match &self.plugin.version {
+            Some(version) => Endpoint::of(["v1", "plugins", name, "versions", version, "logs"]),
+            None => Endpoint::of(["v1", "plugins", name, "logs"]),
+        };
         logs.query("topic", topic)
             .query("subscription", subscription)
             .query("level", self.level.as_ref())
@@ -82,6 +117,22 @@ impl LogsArgs {
             .query("limit", self.limit)
             .query("follow", follows.then_some(true))
     }
+}
+
+/// Parses `NAME` or `NAME@VERSION`.
+fn logged(text: &str) -> Result<PluginChoice, String> {
+    if !text.is_empty() && !text.contains('@') {
+        let name = text.to_owned();
+        return Ok(PluginChoice {
+            name,
+            version: None,
+        });
+    }
+    let PluginVersion { name, version } = PluginVersion::exact(text)?;
+    Ok(PluginChoice {
+        name,
+        version: Some(version),
+    })
 }
 
 /// Parses `--since`: a time, or an age such as `10m`.
@@ -106,23 +157,6 @@ fn note_missing_nodes(log: &Log) {
             "no response from node {nodes}: its lines are missing"
         ));
     }
-}
-
-fn print(out: Output, log: &Log, empty: &str) -> Result<()> {
-    let mut text = String::new();
-    for line in &log.items {
-        let line = if out.is_json() {
-            output::safe_json(&line.to_string())
-        } else {
-            log_line::format(&decode(line)?)
-        };
-        text.push_str(&line);
-        text.push('\n');
-    }
-    if log.items.is_empty() && !empty.is_empty() && !out.is_json() {
-        text = format!("{empty}\n");
-    }
-    output::write(text.as_bytes())
 }
 
 #[cfg(test)]

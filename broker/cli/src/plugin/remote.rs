@@ -18,7 +18,14 @@ use crate::output::{self, Output};
 use crate::resource::{self, ListArgs};
 use crate::rollout::capabilities;
 
-const VERSION_COLUMNS: [&str; 5] = ["version", "world", "uploaded_at", "bytes", "description"];
+const VERSION_COLUMNS: [&str; 6] = [
+    "version",
+    "declared_version as declared",
+    "world",
+    "uploaded_at",
+    "bytes",
+    "description",
+];
 
 const SHIPPED_COLUMNS: [&str; 5] = ["name", "version", "world", "is_stored", "description"];
 
@@ -94,9 +101,13 @@ struct PluginPage {
 
 /// Lists the stored plugins, and below them the shipped ones.
 pub(super) async fn list(client: &mut Client, out: Output, list: &ListArgs) -> Result<()> {
-    let page = list.fetch(client, Endpoint::of(["v1", "plugins"])).await?;
+    let mut page = list.fetch(client, Endpoint::of(["v1", "plugins"])).await?;
     let PluginPage { items, shipped } = decode(&page)?;
     let has_stored = !items.is_empty();
+    if !out.is_json() {
+        page["items"] = items.into_iter().map(with_declared_versions).collect();
+    }
+
     let empty = list.empty(NO_PLUGINS);
     // The message "no name begins with" would be wrong above a shipped plugin that matches.
     if has_stored || shipped.is_empty() || out.is_json() || empty == NO_PLUGINS {
@@ -106,6 +117,18 @@ pub(super) async fn list(client: &mut Client, out: Output, list: &ListArgs) -> R
         return Ok(());
     }
     out.headed_rows(SHIPPED, &shipped, &SHIPPED_COLUMNS, &page)
+}
+
+/// Writes each version of a listed plugin with the one that its author gave it: `3f9c… (1.2.0)`.
+fn with_declared_versions(mut plugin: Value) -> Value {
+    let declared_versions = plugin["declared_versions"].take();
+    for version in plugin["versions"].as_array_mut().into_iter().flatten() {
+        let stored = version.as_str().unwrap_or_default();
+        if let Some(declared) = declared_versions[stored].as_str() {
+            *version = format!("{stored} ({declared})").into();
+        }
+    }
+    plugin
 }
 
 #[derive(Debug, Args)]

@@ -9,17 +9,17 @@ use anyhow::{Context, Result};
 use clap::Args;
 use hyper::Method;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::inline_lookups::Cases;
 use super::temporary::TemporaryBroker;
-use super::{remote, trial};
+use super::{cost, remote, trial};
 use crate::authoring::project;
 use crate::client::Client;
 use crate::client::response::decode;
 use crate::failure::Usage;
 use crate::input::values::{PluginChoice, PluginVersion};
-use crate::output::{Output, Verbatim};
+use crate::output::{self, Output, Verbatim};
 
 /// The directory of a project's test cases.
 const FOLDER: &str = "tests";
@@ -51,12 +51,11 @@ pub(crate) struct TestArgs {
     /// Overwrite the expected results in the files with the actual ones
     #[arg(long)]
     update: bool,
-    /// Arguments after `--` are passed to `cargo test`, `npm test` or `python3 -m unittest`
+    /// Arguments after `--` are passed to `cargo test`, `go test`, `npm test` or `python3 -m
+    /// unittest`
     #[arg(last = true)]
     arguments: Vec<String>,
 }
-
-const COLUMNS: [&str; 5] = ["file", "name", "answer", "fuel", "is_expected"];
 
 impl TestArgs {
     /// Runs the plugin's native tests and then its cases. Fails if any of them fails.
@@ -87,12 +86,16 @@ impl TestArgs {
         let bytes = run.component_bytes;
         let rows: Vec<_> = run.results.iter().map(Verbatim::view).collect();
         let results = rows.iter().map(decode).collect::<Result<Vec<_>>>()?;
-        let json = BTreeMap::from([
-            ("bytes", Verbatim::Other(bytes.into())),
-            ("results", Verbatim::Array(run.results)),
-        ]);
-        let summary = summary(&component, bytes, &results);
-        out.headed_rows(&summary, &rows, &COLUMNS, &json)?;
+        if out.is_json() {
+            output::write_json(&BTreeMap::from([
+                ("bytes", Verbatim::Other(bytes.into())),
+                ("results", Verbatim::Array(run.results)),
+                ("setups", Verbatim::Other(run.setups.into())),
+            ]))?;
+        } else {
+            let summary = summary(&component, bytes, &results);
+            cost::print(out, &summary, &["file", "name"], &rows, &run.setups)?;
+        }
 
         if self.update {
             return Ok(());
@@ -121,6 +124,8 @@ struct TestRun {
     component_bytes: u64,
     /// The result of each case, with the name of its file.
     results: Vec<Verbatim>,
+    /// The cost of an instance with the configuration of each file, with the file's name.
+    setups: Vec<Value>,
 }
 
 #[derive(Deserialize)]
@@ -144,17 +149,23 @@ async fn run_cases(component: &Path, files: &[PathBuf], updates: bool) -> Result
     let PluginSize { bytes } = client.get_as(plugin.endpoint()).await?;
 
     let mut all_results = Vec::new();
+    let mut setups = Vec::new();
     for (file, (text, cases)) in files.iter().zip(trials) {
         let response = trial::run_with_inline_lookups(client, &plugin, &cases).await;
         let response = response.with_context(|| format!("cannot run {}", file.display()))?;
+        let name = json!(file.file_name().map(|name| name.to_string_lossy()));
+        if let Some(mut setup) = response.member("setup").map(Verbatim::view) {
+            setup["file"] = name.clone();
+            setups.push(setup);
+        }
+
         let results = response.into_items("results");
         if updates {
             trial::update(file, &text, &results)?;
         }
         for mut result in results {
             if let Verbatim::Object(members) = &mut result {
-                let name = json!(file.file_name().map(|name| name.to_string_lossy()));
-                members.insert("file".to_owned(), Verbatim::Other(name));
+                members.insert("file".to_owned(), Verbatim::Other(name.clone()));
             }
             all_results.push(result);
         }
@@ -163,6 +174,7 @@ async fn run_cases(component: &Path, files: &[PathBuf], updates: bool) -> Result
     Ok(TestRun {
         component_bytes: bytes,
         results: all_results,
+        setups,
     })
 }
 

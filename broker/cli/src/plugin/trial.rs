@@ -15,6 +15,7 @@ use serde::de::IgnoredAny;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
+use super::cost;
 use super::inline_lookups::Cases;
 use super::temporary::TemporaryBroker;
 use crate::client::response::decode;
@@ -83,8 +84,6 @@ pub(crate) struct TryArgs {
 /// The flags of a trial on retained events. A file has its own settings.
 const STORED_FLAGS: [&str; 5] = ["topic", "from_sequence", "limit", "config", "destination"];
 
-const COLUMNS: [&str; 5] = ["name", "event", "answer", "fuel", "is_expected"];
-
 /// The advice for a plugin whose results depend on the other events in a call.
 const IMPURE: &str = "when run one at a time: the plugin must not keep state between events";
 
@@ -118,8 +117,7 @@ impl TryArgs {
             run(client, &plugin, &cases.request).await?
         };
 
-        out.event_rows(&response, "results", &COLUMNS, "there are no events")?;
-        show_printed(out, &response)?;
+        show(out, &response)?;
         let results = response.into_items("results");
         if self.update
             && let Some(file) = &self.file
@@ -156,12 +154,24 @@ impl TryArgs {
     }
 }
 
-/// Shows what the plugin has printed. JSON output already has it.
-fn show_printed(out: Output, response: &Verbatim) -> Result<()> {
-    if let Some(printed) = response.member("printed")
-        && !out.is_json()
-    {
-        let printed: Printed = decode(&printed.view())?;
+/// Shows the results and their costs, and then what the plugin has printed.
+fn show(out: Output, response: &Verbatim) -> Result<()> {
+    if out.is_json() {
+        return output::write_json(response);
+    }
+
+    let response = response.view();
+    let results = response["results"].as_array().map(Vec::as_slice);
+    let results = results.unwrap_or_default();
+    let summary = match results.len() {
+        0 => "there are no events".to_owned(),
+        count => format!("{}:", output::count(count as u64, "event")),
+    };
+    let setups = Vec::from_iter(response.get("setup").cloned());
+    cost::print(out, &summary, &["name", "event"], results, &setups)?;
+
+    if let Some(printed) = response.get("printed") {
+        let printed: Printed = decode(printed)?;
         for line in printed.lines() {
             output::eprint_line(&line);
         }

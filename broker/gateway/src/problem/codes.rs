@@ -397,8 +397,8 @@ pub const REASONS: &[Code] = &[
         .fix("Make the plugin return fewer or smaller events."),
     code(0, "plugin_refuses_configuration", "The plugin no longer accepts its configuration.")
         .fix("Change the configuration of the subscription, and redrive the event."),
-    code(0, "plugin_timeout", "The plugin exceeded its limit of 100 ms or one billion instructions per 16 KiB of event data.")
-        .fix("`millrace plugin try` shows the instructions for each event. Make the plugin faster, and redrive the event."),
+    code(0, "plugin_timeout", "The plugin exceeded its limit on time or instructions. The detail gives the limit, the phase and the functions that were running.")
+        .fix("`millrace plugin try` shows what each event and the setup cost. Make the plugin faster, and redrive the event."),
     code(0, "plugin_trap", "The plugin crashed.")
         .fix("`millrace plugin logs NAME@VERSION` shows the plugin's log. Fix the plugin, and redrive the event."),
     code(0, "queue_gone", "The queue of an SNS-style subscription does not exist.")

@@ -196,6 +196,7 @@ fn plugin_version(version: u8, bytes: u8) -> PluginVersion {
         digest: format!("sha256:{bytes:064}"),
         bytes: 300_000,
         uploaded_at: Timestamp(0),
+        declared_version: None,
         description: Description {
             world: Kind::Filter,
             imports: vec![],

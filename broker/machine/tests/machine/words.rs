@@ -349,6 +349,7 @@ fn plugin(line: &Line<'_>) -> PluginVersion {
         digest: format!("sha256:{}", line.word(2)),
         bytes: line.word(2).len() as u64,
         uploaded_at: Timestamp(0),
+        declared_version: None,
         description: Description {
             world: World::Router,
             imports: vec![],

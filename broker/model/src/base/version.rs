@@ -207,6 +207,9 @@ pub enum Feature {
     TopicRelief,
     /// A receive can pass over the entries that were received before.
     UntriedReceives,
+    /// A plugin version records the version that its component declares, and nodes can be asked for
+    /// the log of all versions of a plugin.
+    DeclaredVersions,
 }
 
 impl Feature {
@@ -224,7 +227,8 @@ impl Feature {
             | Self::TimeSync
             | Self::TermStarts
             | Self::TopicRelief
-            | Self::UntriedReceives => FormatVersion(7),
+            | Self::UntriedReceives
+            | Self::DeclaredVersions => FormatVersion(7),
             // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health

@@ -131,6 +131,10 @@ pub struct PluginVersion {
     pub uploaded_at: crate::time::Timestamp,
     /// The plugin's own metadata.
     pub description: Description,
+    /// The version that the component declares, if it was uploaded under another one, such as a
+    /// digest. Needs [`crate::Feature::DeclaredVersions`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declared_version: Option<String>,
 }
 
 /// Whether `text` can be a version: 1 to 64 letters, digits, `.`, `_`, `+` or `-`.

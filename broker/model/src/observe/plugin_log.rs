@@ -88,7 +88,8 @@ impl LogLine {
 /// A filter for log lines. A field that is `None` matches all lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogQuery {
-    /// Only lines of this plugin version, `name@version`.
+    /// Only lines of this plugin version, `name@version`. `name@` selects all its versions, and
+    /// needs [`crate::Feature::DeclaredVersions`].
     pub plugin: Option<String>,
     /// Only lines written for subscriptions of this topic.
     pub topic: Option<String>,

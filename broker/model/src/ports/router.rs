@@ -21,7 +21,7 @@ use crate::messaging::state::{Entry, Write, Writes};
 use crate::observe::printout::Printouts;
 use crate::problem::Problem;
 use crate::rollout::change::Trace;
-use crate::rollout::trial::{TrialOutcome, TrialRequest};
+use crate::rollout::trial::{TrialRequest, TrialRun};
 use crate::time::Timestamp;
 
 /// Decides where events go. Implemented by `plugins/host` and called by `service`. It runs before
@@ -78,11 +78,11 @@ pub trait Router: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Wishes, ConfigureError>>;
 
     /// Runs a plugin version on all events at once, and again on each one in reverse order: one
-    /// [`TrialOutcome`] per event. The plugin must have accepted the configuration before.
+    /// outcome per event. The plugin must have accepted the configuration before.
     ///
     /// # Errors
     /// As [`Router::plan`].
-    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>>;
+    fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<TrialRun, PlanError>>;
 
     /// Runs one step of a migration: passes a part of a subscription's state to the next plugin.
     /// The inner error is why that plugin failed.

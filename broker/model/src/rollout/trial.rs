@@ -108,8 +108,47 @@ pub struct TrialOutcome {
     /// The result when the event was passed alone, if different. The plugin is then unusable, since
     /// the broker batches events as they arrive.
     pub alone: Option<PluginAnswer>,
-    /// WebAssembly instructions that the plugin used for the event.
+    /// What the event costs in a call of its own; `None` if the plugin did not get it.
+    pub cost: Option<CallCost>,
+}
+
+/// The results of a trial.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TrialRun {
+    /// One for each event, in order.
+    pub outcomes: Vec<TrialOutcome>,
+    /// What a new instance costs; `None` if none could start.
+    pub setup: Option<SetupCost>,
+}
+
+/// What one call of a plugin used, beside its limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct CallCost {
+    /// WebAssembly instructions.
     pub fuel: u64,
+    /// The limit on `fuel`.
+    pub fuel_max: u64,
+    /// Processor time, in microseconds.
+    pub micros: u64,
+    /// The limit on `micros`.
+    pub micros_max: u64,
+    /// The memory of the instance after the call, in bytes. It never shrinks.
+    pub memory_bytes: u64,
+    /// The limit on `memory_bytes`.
+    pub memory_bytes_max: u64,
+}
+
+/// What each phase of a new instance's setup costs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct SetupCost {
+    /// Starting the component.
+    pub startup: CallCost,
+    /// The call of `configure`.
+    pub configure: CallCost,
+    /// The call with the first event, in which libraries may set themselves up. Absent if every
+    /// event failed, and for a stateful plugin, whose first event shows this cost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_call: Option<CallCost>,
 }
 
 /// The result of a plugin for one event.

@@ -43,6 +43,7 @@ impl ShippedPlugin {
             bytes: component.len() as u64,
             uploaded_at: NOT_STORED,
             description,
+            declared_version: None,
         });
         Self { version, component }
     }

@@ -326,7 +326,7 @@ impl CatalogApi<'_> {
             return Ok(());
         };
 
-        for (tried, id) in results?.iter().zip(ids) {
+        for (tried, id) in results?.outcomes.iter().zip(ids) {
             // Skip failures: they have already been confirmed on a fresh instance.
             let fails = |result: &PluginAnswer| matches!(result, PluginAnswer::Reject(_));
             if let Some(alone) = tried.alone.as_ref().filter(|alone| !fails(alone))

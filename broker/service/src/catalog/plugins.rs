@@ -185,6 +185,8 @@ impl CatalogApi<'_> {
 
         let bytes = component.len() as u64;
         let inspection = self.inspect(component.clone()).await?;
+        let is_recorded = self.context.format().has(Feature::DeclaredVersions);
+        let declared_version = Some(inspection.version).filter(|it| is_recorded && it != version);
         let version = PluginVersion {
             name,
             version: version.to_owned(),
@@ -192,6 +194,7 @@ impl CatalogApi<'_> {
             bytes,
             uploaded_at: self.context.clock().now(),
             description: inspection.description,
+            declared_version,
         };
 
         let rest = self.put_parts(&version.digest, component).await?;

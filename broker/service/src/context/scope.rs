@@ -20,7 +20,7 @@ use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::printout::Printouts;
 use millrace_model::ports::{ByNode, CatalogCopy, ClusterStatus, LeasedEvent, Relay};
 use millrace_model::rollout::change::Trace;
-use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
+use millrace_model::rollout::trial::{TrialRequest, TrialRun};
 use millrace_model::router::{
     Admitted, ConfigureError, Cost, Inspection, InvalidComponent, MigrateRequest, Migrated,
     PlanError, PlanScope, TopicRules,
@@ -359,10 +359,7 @@ impl Router for AccountScope {
         self.router.configure(version, binding, destinations)
     }
 
-    fn trial(
-        &self,
-        mut request: TrialRequest,
-    ) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>> {
+    fn trial(&self, mut request: TrialRequest) -> BoxFuture<'_, Result<TrialRun, PlanError>> {
         request.version = self.full_version(request.version);
         self.router.trial(request)
     }

@@ -4,10 +4,11 @@ use std::future::Future;
 use std::time::Duration;
 
 use millrace_model::observe::plugin_log::{Level, LogPosition, LogQuery};
-use millrace_model::{Name, Unavailable};
+use millrace_model::{Feature, Name, Unavailable};
 use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
 use crate::{Observe, PluginLines, Principal, ServiceError};
 
 /// Most readers that wait for new lines at one time.
@@ -37,16 +38,17 @@ pub struct LogRequest<'a> {
 }
 
 impl Observe<'_> {
-    /// Reads the log lines of a plugin version that the nodes still have. A request that follows
-    /// waits for a line, until the node stops or the client has `left`.
+    /// Reads the log lines that the nodes still have, of one version of a plugin or of all. A
+    /// request that follows waits for a line, until the node stops or the client has `left`.
     ///
     /// # Errors
-    /// `plugin_not_found`, `invalid_version`, `overloaded`, or an availability error.
+    /// `plugin_not_found`, `invalid_version`, `upgrade_first`, `overloaded`, or an availability
+    /// error.
     pub async fn plugin_log(
         self,
         principal: Principal,
         name: &Name,
-        version: &str,
+        version: Option<&str>,
         request: LogRequest<'_>,
         left: impl Future<Output = ()>,
     ) -> Result<PluginLines, ServiceError> {
@@ -55,12 +57,7 @@ impl Observe<'_> {
             .authorize(principal, Action::Get, plugin)
             .await?;
 
-        // Ask the catalog's leader only for an unknown version: logs matter most in an outage.
-        if self.context.log().catalog().plugin(name, version).is_none() {
-            self.catalog()
-                .plugin_version(principal, name, version)
-                .await?;
-        }
+        self.check_logged(principal, name, version).await?;
 
         // Lines may quote events of any subscription that uses the plugin.
         let topic = request.topic.unwrap_or("*");
@@ -71,7 +68,7 @@ impl Observe<'_> {
             .await?;
 
         let query = LogQuery {
-            plugin: Some(format!("{name}@{version}")),
+            plugin: Some(format!("{name}@{}", version.unwrap_or_default())),
             topic: request.topic.map(str::to_owned),
             subscription: request.subscription.map(str::to_owned),
             event: None,
@@ -107,6 +104,30 @@ impl Observe<'_> {
             .authorize(principal, Action::Get, resource)
             .await?;
         Ok(self.readable(principal, lines))
+    }
+
+    /// Checks that the plugin or its version exists. The catalog's leader is asked only for an
+    /// unknown one, since logs matter most in an outage.
+    async fn check_logged(
+        self,
+        principal: Principal,
+        name: &Name,
+        version: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        let catalog = self.context.log().catalog();
+        if let Some(version) = version {
+            if catalog.plugin(name, version).is_none() {
+                let api = self.catalog();
+                api.plugin_version(principal, name, version).await?;
+            }
+            return Ok(());
+        }
+
+        check_feature(&catalog, Feature::DeclaredVersions, "a log of all versions")?;
+        if !catalog.plugins.keys().any(|(stored, _)| stored == name) {
+            self.catalog().plugin(principal, name.clone()).await?;
+        }
+        Ok(())
     }
 
     /// Omits the lines of links whose events `principal` may not see, since a line can quote one.

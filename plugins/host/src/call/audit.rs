@@ -70,7 +70,7 @@ impl Binding {
         };
 
         let binding = Arc::downgrade(self);
-        let other = self.for_audit();
+        let other = self.silent_copy();
         tokio::spawn(async move {
             let _turn = turn;
             if let Some(event) = audit.differing(&binding, &other).await

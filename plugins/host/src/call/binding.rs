@@ -1,12 +1,14 @@
 //! [`Binding`]: a plugin version with a configuration, as one subscription uses it.
 
+mod calls;
+mod first_call;
 mod instances;
 mod stateful;
 mod withheld;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millrace_lane::Tenant;
 use millrace_model::PluginVersion;
@@ -21,13 +23,14 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 pub(crate) use self::stateful::StateAt;
 use crate::call::batching::Batching;
 use crate::call::isolation::Isolation;
+use crate::call::meter::Meter;
 use crate::call::plan_budget::PlanBudget;
+use crate::call::setups::Setups;
 use crate::call::shared::Shared;
 use crate::observe::fuel_account::FuelAccount;
 use crate::observe::log_writer::LogWriter;
 use crate::observe::owner::Purpose;
 use crate::observe::stats::Stats;
-use crate::runtime::configured::Configured;
 use crate::runtime::contract::Problem;
 use crate::runtime::failure::{CallError, Failure};
 use crate::runtime::idle::BindingKey;
@@ -101,6 +104,10 @@ pub(crate) struct Binding {
     /// Whether a run waits for fuel. Only the first stage of a pipeline does: a later one that gave
     /// up would waste the work of those before it, on every attempt.
     pub(crate) waits_for_fuel: bool,
+    /// Copies of the binding share this, since their instances need the same setup.
+    setups: Arc<Setups>,
+    /// Measures the calls of a test run.
+    pub(crate) meter: Option<Meter>,
 }
 
 /// Why a binding has no instance to run.
@@ -162,6 +169,8 @@ impl Binding {
             tenant,
             memory_bytes: AtomicUsize::new(0),
             waits_for_fuel: true,
+            setups: Arc::default(),
+            meter: None,
             shared: Arc::clone(shared),
             plugin,
             version,
@@ -187,13 +196,13 @@ impl Binding {
             .places
             .try_acquire()
             .map_err(|_| PlanError::Overloaded)?;
-        let _turn = self.turn().await?;
+        let mut turn = Some(self.turn().await?);
         self.wait_for_fuel().await?;
 
         let mut verdicts = Vec::with_capacity(events.len());
         let mut restarts = 0;
         let result = loop {
-            let attempt = self.run_in_turn(events, accepted_at, budget, &mut verdicts);
+            let attempt = self.run_in_turn(&mut turn, events, accepted_at, budget, &mut verdicts);
             let attempt = attempt.await;
             if !self.restarts(&attempt, &mut restarts) {
                 break attempt;
@@ -213,28 +222,27 @@ impl Binding {
         Ok(verdicts)
     }
 
-    /// Decides the events that have no verdict yet, batch by batch. The caller holds a turn.
-    async fn run_in_turn(
-        &self,
+    /// Decides the events that have no verdict yet, batch by batch.
+    async fn run_in_turn<'b>(
+        &'b self,
+        turn: &mut Option<SemaphorePermit<'b>>,
         events: &[&Event],
         accepted_at: Timestamp,
         budget: &PlanBudget<'_>,
         verdicts: &mut Vec<PluginResult>,
     ) -> Result<(), NotReady> {
-        let mut instance = self.instance().await?;
         let mut batching = Batching::new(&self.shared.sandbox.limits, &self.batch_events);
+        let mut instance = self.instance().await?;
         while verdicts.len() < events.len() {
             let rest = &events[verdicts.len()..];
-            let count = if self.is_impure() {
+            let was_fresh = instance.is_fresh();
+            let count = if self.is_impure() || (was_fresh && self.setups.proven().is_some()) {
                 1
             } else {
                 batching.count(rest, instance.wants_body())
             };
-
-            let was_fresh = instance.is_fresh();
-            let result = self
-                .call(&mut instance, &rest[..count], accepted_at)
-                .await?;
+            let result = self.call(&mut instance, &rest[..count], accepted_at);
+            let result = result.await?;
 
             // The plugin drew random numbers, which must be seeded for each event: start over with
             // one event in each call.
@@ -244,13 +252,27 @@ impl Binding {
                 continue;
             }
 
-            let needs_new_instance =
-                result.is_err() || self.keeps_state() || instance.retains_random();
             // Batching weighs a call against its limits, which grow with its events.
             let ran = instance.ran() / instance.units();
+            let fuel = instance.fuel();
+            let units = u64::from(instance.units());
+            let is_reusable = result.is_ok() && !self.keeps_state() && !instance.retains_random();
+            let reusable = is_reusable.then_some(instance);
+
+            let mut is_set_up = false;
+            let result = match result {
+                Err(failure) if count == 1 && was_fresh && failure.is_timeout() => {
+                    let again = self.repeat_first_call(turn, rest[0], accepted_at, failure);
+                    let again = Box::pin(again).await?;
+                    is_set_up = again.is_ok();
+                    again.map(|verdict| vec![verdict])
+                }
+                result => result,
+            };
+
             match result {
                 Ok(results) => {
-                    batching.succeeded(count, ran, instance.fuel() / u64::from(instance.units()));
+                    batching.succeeded(count, ran, fuel / units);
                     for verdict in results {
                         verdicts.push(kept(budget, verdict).map_err(NotReady::Now)?);
                     }
@@ -261,23 +283,21 @@ impl Binding {
                 Err(failure) => {
                     if !batching.splits(count, ran) {
                         let failure = if count > 1 { failure.shared() } else { failure };
-                        let fuel = instance.fuel() / count as u64;
+                        let fuel = fuel / count as u64;
                         fail_all(budget, count, &failure, fuel, verdicts).map_err(NotReady::Now)?;
                     }
                 }
             }
 
-            if needs_new_instance {
-                if verdicts.len() == events.len() {
-                    return Ok(());
-                }
-                instance = self.renew(instance).await?;
-            }
+            instance = match reusable {
+                Some(instance) => instance,
+                None if verdicts.len() == events.len() => return Ok(()),
+                None if is_set_up => self.instance().await?,
+                None => self.fresh().await?,
+            };
         }
 
-        if instance.keeps() && !self.keeps_state() {
-            self.keep(instance);
-        }
+        self.release(instance);
         Ok(())
     }
 
@@ -321,6 +341,10 @@ impl Binding {
         isolation: &mut Isolation,
     ) -> Result<Result<Vec<PluginResult>, Failure>, NotReady> {
         let mut instance = self.fresh().await?;
+        // The event has ended once, so it is in no endless loop.
+        if let Some(extra) = self.setups.proven() {
+            instance.allow_setup(extra);
+        }
         let result = self.call(&mut instance, &[event], accepted_at).await?;
         self.stats.tried_again();
         isolation.spend(instance.ran());
@@ -346,44 +370,6 @@ impl Binding {
                 Ok(result) => return Ok(Ok(result.map(|configured| configured.wishes()))),
                 Err(not_ready) => return self.failure(not_ready).map(Err),
             }
-        }
-    }
-
-    /// Makes one call. The inner error is the plugin's failure, which leaves the instance unusable.
-    async fn call(
-        &self,
-        instance: &mut Configured,
-        events: &[&Event],
-        accepted_at: Timestamp,
-    ) -> Result<Result<Vec<PluginResult>, Failure>, NotReady> {
-        if self.account.is_heavy() {
-            instance.begin_slowly(self.shared.sandbox.slow_place(self.tenant).await);
-        }
-
-        let began = Instant::now();
-        let draws = self.is_impure() || self.is_stateful();
-        let result = instance.run(events, accepted_at, draws).await;
-        let fuel = instance.fuel();
-        let time = began.elapsed();
-        self.stats.ran(events.len(), instance.units(), time, fuel);
-        self.account.charge(fuel);
-
-        match result {
-            Ok(results) => {
-                let fuel = fuel / events.len() as u64;
-                let count = u32::try_from(events.len()).unwrap_or(u32::MAX);
-                let time = time / count;
-                let ran = instance.ran() / count;
-                let verdicts = results.into_iter().map(|result| PluginResult {
-                    fuel,
-                    time,
-                    ran,
-                    ..PluginResult::of(result)
-                });
-                Ok(Ok(verdicts.collect()))
-            }
-            Err(CallError::Failed(failure)) => Ok(Err(failure)),
-            Err(error) => Err(error.into()),
         }
     }
 
@@ -423,15 +409,17 @@ impl Binding {
     }
 
     /// A copy of the binding with separate instances, no metrics and no log.
-    pub(crate) fn for_audit(&self) -> Self {
-        Self::new(
+    pub(crate) fn silent_copy(&self) -> Self {
+        let mut copy = Self::new(
             &self.shared,
             Arc::clone(&self.version),
             self.config.clone(),
             self.lookups.clone(),
             self.destinations.clone(),
             Purpose::Looking(None),
-        )
+        );
+        copy.setups = Arc::clone(&self.setups);
+        copy
     }
 
     /// Gives each event a new instance from now on, because `event` had a different result alone.

@@ -48,7 +48,10 @@ impl Source {
         let is = |wanted: &Option<String>, own: Option<&String>| {
             wanted.as_ref().is_none_or(|wanted| own == Some(wanted))
         };
-        is(&query.plugin, Some(&self.plugin))
+        let is_plugin = |wanted: &String| {
+            self.plugin == *wanted || (wanted.ends_with('@') && self.plugin.starts_with(wanted))
+        };
+        query.plugin.as_ref().is_none_or(is_plugin)
             && is(&query.topic, own.map(|(topic, _)| topic))
             && is(&query.subscription, own.map(|(_, name)| name))
     }

@@ -42,6 +42,7 @@ pub(crate) struct Stats {
     outcomes: [AtomicU64; OUTCOMES.len()],
     retries: AtomicU64,
     impure: AtomicU64,
+    replacements: AtomicU64,
     lines: AtomicU64,
     lines_lost: AtomicU64,
     failures: Mutex<BTreeMap<String, u64>>,
@@ -83,6 +84,11 @@ impl Stats {
     /// Counts that the plugin was found to keep state between events.
     pub(crate) fn found_impure(&self) {
         self.impure.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts an instance that is replaced because of its memory.
+    pub(crate) fn replaced(&self) {
+        self.replacements.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts written and lost log lines.
@@ -196,7 +202,7 @@ impl AllStats {
 type Select = fn(&Stats) -> &AtomicU64;
 
 /// The counters that have no further label: name, help, and value.
-const PLAIN_COUNTERS: [(&str, &str, Select); 7] = [
+const PLAIN_COUNTERS: [(&str, &str, Select); 8] = [
     (
         "batches",
         "Plugin calls, each with one or more events.",
@@ -219,6 +225,11 @@ const PLAIN_COUNTERS: [(&str, &str, Select); 7] = [
         "impure",
         "Times a plugin was found to keep state between events.",
         |stats| &stats.impure,
+    ),
+    (
+        "replacements",
+        "Plugin instances that were replaced because their memory grew.",
+        |stats| &stats.replacements,
     ),
     ("log_lines", "Log lines written by a plugin.", |stats| {
         &stats.lines

@@ -302,8 +302,11 @@ impl Chain {
     }
 
     /// A copy of the version with separate instances, no metrics and no log.
-    pub(crate) fn for_audit(&self) -> Self {
-        let stages = self.stages.iter().map(|stage| Arc::new(stage.for_audit()));
+    pub(crate) fn silent_copy(&self) -> Self {
+        let stages = self
+            .stages
+            .iter()
+            .map(|stage| Arc::new(stage.silent_copy()));
         Self {
             shared: Arc::clone(&self.shared),
             stages: stages.collect(),
@@ -314,10 +317,10 @@ impl Chain {
         }
     }
 
-    /// As [`Self::for_audit`], but only of the stages before the stateful one, if there are any.
+    /// As [`Self::silent_copy`], but only of the stages before the stateful one, if there are any.
     pub(crate) fn before_state(&self) -> Option<Self> {
         let count = self.stages.iter().position(|stage| stage.is_stateful())?;
-        let mut copy = self.for_audit().behind(None);
+        let mut copy = self.silent_copy().behind(None);
         copy.stages.truncate(count);
         (count > 0).then_some(copy)
     }

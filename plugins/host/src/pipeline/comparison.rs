@@ -87,7 +87,7 @@ impl Comparison {
                 Arc::clone(new)
             } else {
                 // The log and metrics of the current version cover only the events that it decides.
-                Arc::new(current.for_audit())
+                Arc::new(current.silent_copy())
             },
             is_shadow,
             id: deployment.subscription,

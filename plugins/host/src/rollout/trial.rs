@@ -4,73 +4,157 @@ use std::sync::Arc;
 
 use millrace_model::Event;
 use millrace_model::limit::EVENT_FORMS_BYTES_MAX;
-use millrace_model::observe::printout::Printout;
 use millrace_model::rollout::trial::{
-    OutputData, PluginAnswer, PluginOutput, PluginReason, TrialOutcome, TrialRequest,
+    CallCost, OutputData, PluginAnswer, PluginOutput, PluginReason, SetupCost, TrialOutcome,
+    TrialRequest, TrialRun,
 };
 use millrace_model::router::PlanError;
 
 use crate::call::binding::{Binding, PluginResult, StateAt};
+use crate::call::meter::{Meter, Reading};
 use crate::call::shared::Shared;
 use crate::observe::owner::Purpose;
 use crate::output::check::{self, Position};
 use crate::output::edit;
 use crate::runtime::contract::{Output, Payload};
-use crate::runtime::failure::Failure;
+use crate::runtime::failure::{Failure, is_limit};
 use crate::runtime::instance::Decision;
 
-/// Runs a plugin on all events at once, and then on each alone. The second pass is in reverse
-/// order, since a plugin that keeps state between events would otherwise return the same results.
+/// Runs a plugin on the events of a trial, and measures what each costs.
 ///
 /// # Errors
 /// [`PlanError`] when no instance or component is available.
 pub(crate) async fn run(
     shared: &Arc<Shared>,
     request: &TrialRequest,
-) -> Result<Vec<TrialOutcome>, PlanError> {
-    let together = binding(shared, request, request.printout.clone());
-    let single = binding(shared, request, None);
-    let budget = shared.plan_budget();
-    let events: Vec<&Event> = request.events.iter().collect();
+) -> Result<TrialRun, PlanError> {
+    let mut binding = Binding::new(
+        shared,
+        Arc::clone(&request.version),
+        request.config.0.to_string(),
+        request.lookups.clone(),
+        request.destinations.clone(),
+        Purpose::Looking(request.printout.clone()),
+    );
+    let Some(memory) = &request.memory else {
+        return run_stateless(&binding, request).await;
+    };
 
-    if let Some(memory) = &request.memory {
-        let state = StateAt::new(memory, request.accepted_at);
-        if let Some(failure) = migrate(&together, request, state).await? {
-            let outcome = TrialOutcome {
-                answer: failed(failure),
-                alone: None,
-                fuel: 0,
-            };
-            return Ok(vec![outcome; events.len()]);
+    binding.meter = Some(Meter::default());
+    let state = StateAt::new(memory, request.accepted_at);
+    Ok(TrialRun {
+        outcomes: run_stateful(&binding, request, state).await?,
+        setup: binding.meter.as_ref().and_then(Meter::setup),
+    })
+}
+
+/// Runs all events at once, and then each alone. The second pass is in reverse order, since a
+/// plugin that keeps state between events would otherwise return the same results.
+async fn run_stateless(together: &Binding, request: &TrialRequest) -> Result<TrialRun, PlanError> {
+    let at = request.accepted_at;
+    let budget = together.shared.plan_budget();
+    let events: Vec<&Event> = request.events.iter().collect();
+    let verdicts = together.run(&events, at, &budget).await?;
+
+    let mut single = together.silent_copy();
+    single.meter = Some(Meter::default());
+    let mut outcomes = Vec::with_capacity(verdicts.len());
+    let mut first_calls = Vec::new();
+    for (index, verdict) in verdicts.into_iter().enumerate().rev() {
+        let event = events[index];
+        let answer = answer(event, verdict, &request.destinations);
+        let alone = single.run(&[event], at, &budget).await?.swap_remove(0);
+        let reading = last_call(&single);
+        if alone.result.is_ok() && reading.is_some_and(|reading| reading.is_first) {
+            first_calls.push(index);
         }
 
-        // A case may have the type of a timer, to test what the plugin does when one fires.
-        let verdicts = together.handle(&events, state.for_timers(true), &budget);
-        let verdicts = verdicts.await?.into_iter().zip(&events);
-        let outcomes = verdicts.map(|(verdict, event)| TrialOutcome {
-            fuel: verdict.fuel,
-            answer: answer(event, verdict, &request.destinations),
-            alone: None,
-        });
-        return Ok(outcomes.collect());
-    }
-
-    let verdicts = together.run(&events, request.accepted_at, &budget).await?;
-    let mut outcomes = Vec::with_capacity(verdicts.len());
-    for (event, verdict) in events.chunks(1).zip(verdicts).rev() {
-        let fuel = verdict.fuel;
-        let answer = answer(event[0], verdict, &request.destinations);
-        let mut verdicts = single.run(event, request.accepted_at, &budget).await?;
-        let alone = verdicts.pop().expect("one verdict for each event");
-        let alone = self::answer(event[0], alone, &request.destinations);
+        let alone = self::answer(event, alone, &request.destinations);
         outcomes.push(TrialOutcome {
-            alone: Some(alone).filter(|alone| *alone != answer),
+            alone: Some(alone).filter(|alone| !is_same(alone, &answer)),
             answer,
-            fuel,
+            cost: reading.map(|reading| reading.cost),
         });
     }
     outcomes.reverse();
+
+    // A first call may include the setup of libraries. The event's own cost shows in a second one.
+    let first_call = first_calls.first().and_then(|index| outcomes[*index].cost);
+    for index in first_calls {
+        single.run(&[events[index]], at, &budget).await?;
+        match last_call(&single) {
+            Some(reading) if !reading.is_first => outcomes[index].cost = Some(reading.cost),
+            // Each event gets a new instance, so the setup is part of its cost.
+            _ => break,
+        }
+    }
+
+    let setup = single.meter.as_ref().and_then(Meter::setup);
+    let setup = setup.map(|setup| SetupCost {
+        first_call: first_call.map(|cost| with_setup_limits(cost, &setup)),
+        ..setup
+    });
+    Ok(TrialRun { outcomes, setup })
+}
+
+/// Migrates the old state, and then runs the events in order.
+async fn run_stateful(
+    binding: &Binding,
+    request: &TrialRequest,
+    state: StateAt<'_>,
+) -> Result<Vec<TrialOutcome>, PlanError> {
+    if let Some(failure) = migrate(binding, request, state).await? {
+        let outcome = TrialOutcome {
+            answer: failed(failure),
+            alone: None,
+            cost: None,
+        };
+        return Ok(vec![outcome; request.events.len()]);
+    }
+
+    // A case may have the type of a timer, to test what the plugin does when one fires.
+    let state = state.for_timers(true);
+    let budget = binding.shared.plan_budget();
+    let mut outcomes = Vec::with_capacity(request.events.len());
+    for event in &request.events {
+        let verdict = binding
+            .handle(&[event], state, &budget)
+            .await?
+            .swap_remove(0);
+        outcomes.push(TrialOutcome {
+            answer: answer(event, verdict, &request.destinations),
+            alone: None,
+            cost: last_call(binding).map(|reading| reading.cost),
+        });
+    }
     Ok(outcomes)
+}
+
+fn last_call(binding: &Binding) -> Option<Reading> {
+    binding.meter.as_ref()?.take()
+}
+
+/// Gives a first call the limits that it can reach. It is extended only if it needs that.
+fn with_setup_limits(cost: CallCost, setup: &SetupCost) -> CallCost {
+    let extra = setup.configure;
+    if cost.fuel_max > extra.fuel_max {
+        return cost;
+    }
+    CallCost {
+        fuel_max: cost.fuel_max + extra.fuel_max,
+        micros_max: cost.micros_max + extra.micros_max,
+        ..cost
+    }
+}
+
+/// Whether two results agree. Where a limit stops a call differs from run to run.
+fn is_same(one: &PluginAnswer, other: &PluginAnswer) -> bool {
+    match (one, other) {
+        (PluginAnswer::Reject(one), PluginAnswer::Reject(other)) if is_limit(&one.code) => {
+            one.code == other.code
+        }
+        _ => one == other,
+    }
 }
 
 /// Lets the plugin migrate the state of another version. Returns the failure, if there is one.
@@ -87,17 +171,6 @@ async fn migrate(
         }
     }
     Ok(None)
-}
-
-fn binding(shared: &Arc<Shared>, request: &TrialRequest, printout: Option<Printout>) -> Binding {
-    Binding::new(
-        shared,
-        Arc::clone(&request.version),
-        request.config.0.to_string(),
-        request.lookups.clone(),
-        request.destinations.clone(),
-        Purpose::Looking(printout),
-    )
 }
 
 fn answer(event: &Event, verdict: PluginResult, destinations: &[String]) -> PluginAnswer {

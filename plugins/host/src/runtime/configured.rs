@@ -9,8 +9,10 @@ use millrace_model::config::plugin::Wishes;
 use millrace_model::event::{Data, Event};
 use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::state::{Entry, Value};
+use millrace_model::rollout::trial::CallCost;
 use millrace_model::time::Timestamp;
 
+use crate::runtime::allowance::Allowance;
 use crate::runtime::contract;
 use crate::runtime::failure::{CallError, Failure};
 use crate::runtime::instance::{Decision, Instance};
@@ -78,6 +80,29 @@ impl Configured {
         self.instance.fuel()
     }
 
+    /// The time and the fuel that the last call used.
+    pub(crate) fn used(&self) -> Allowance {
+        Allowance {
+            time: self.ran(),
+            fuel: self.fuel(),
+        }
+    }
+
+    /// What the last call used, beside its limits.
+    pub(crate) fn cost(&self) -> CallCost {
+        self.instance.cost()
+    }
+
+    /// Stops measuring the exact time of calls, which only [`Self::cost`] needs.
+    pub(crate) fn stop_timing(&mut self) {
+        self.instance.stop_timing();
+    }
+
+    /// Gives the next call this allowance on top of its own.
+    pub(crate) fn allow_setup(&mut self, extra: Allowance) {
+        self.instance.allow_setup(extra);
+    }
+
     /// The factor by which the last call's time and fuel limits were multiplied.
     pub(crate) fn units(&self) -> u32 {
         self.instance.units()
@@ -118,9 +143,14 @@ impl Configured {
         self.instance.resume(claim).then_some(self)
     }
 
-    /// Whether it may be kept for later batches.
-    pub(crate) fn keeps(&self) -> bool {
-        self.instance.keeps()
+    /// The number of calls with events so far.
+    pub(crate) fn batches(&self) -> u32 {
+        self.instance.batches()
+    }
+
+    /// The bytes by which its linear memory has grown since it first became idle.
+    pub(crate) fn growth_bytes(&self) -> usize {
+        self.instance.growth_bytes()
     }
 
     /// Whether the plugin may have seeded a generator with the random numbers of an event.

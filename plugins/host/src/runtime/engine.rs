@@ -18,6 +18,9 @@ const GUARD_BYTES: u64 = 64 << 10;
 /// The tables of the pool beyond the two of a usual instance.
 const SPARE_TABLES: u32 = 4_096;
 
+/// The native stack that a call may use, in bytes.
+pub(crate) const STACK_BYTES_MAX: usize = 512 << 10;
+
 /// Most stack frames in the report of a trap.
 const FRAMES_MAX: usize = 20;
 
@@ -72,6 +75,7 @@ fn base(form: &EngineLayout) -> Config {
     config
         .epoch_interruption(true)
         .consume_fuel(true)
+        .max_wasm_stack(STACK_BYTES_MAX)
         .parallel_compilation(false)
         .concurrency_support(false);
     // The same batch gives the same result on every machine.

@@ -3,8 +3,11 @@
 use millrace_model::Problem;
 use wasmtime::{Error, FrameInfo, PoolConcurrencyLimitError, Trap, WasmBacktrace};
 
+use crate::limits::Limits;
+use crate::runtime::allowance::{Allowance, Phase};
 use crate::runtime::contract;
-use crate::runtime::guest::{TimedOut, cut};
+use crate::runtime::engine::STACK_BYTES_MAX;
+use crate::runtime::guest::{SKIPPED_PAGES_MAX, TimedOut, cut};
 use crate::runtime::lookups::Denied;
 use crate::runtime::state::has_moved;
 
@@ -13,6 +16,12 @@ const CODE_BYTES_MAX: usize = 64;
 
 /// Longest detail of a failure, in bytes.
 pub(crate) const DETAIL_BYTES_MAX: usize = 1024;
+
+/// Longest list of functions in the failure of a limit, in bytes. What the plugin printed follows.
+const FUNCTIONS_BYTES_MAX: usize = 600;
+
+const TIMEOUT: &str = "plugin_timeout";
+const OUT_OF_MEMORY: &str = "plugin_out_of_memory";
 
 /// The [`Failure`] code for an optional destination queue that does not exist.
 pub(crate) const QUEUE_GONE: &str = "queue_gone";
@@ -44,7 +53,41 @@ pub(crate) enum CallError {
     Starved(usize),
 }
 
+/// The call that failed.
+#[derive(Clone, Copy)]
+pub(crate) struct FailedCall<'c> {
+    pub(crate) phase: Phase,
+    pub(crate) allowance: Allowance,
+    pub(crate) limits: &'c Limits,
+    /// Distinguishes a failed allocation from other traps.
+    pub(crate) memory_refused: bool,
+}
+
 impl Failure {
+    /// Whether the call exceeded its time or its fuel.
+    pub(crate) fn is_timeout(&self) -> bool {
+        !self.is_reported && self.code == TIMEOUT
+    }
+
+    /// Whether the call exceeded its memory.
+    pub(crate) fn is_out_of_memory(&self) -> bool {
+        !self.is_reported && self.code == OUT_OF_MEMORY
+    }
+
+    /// Whether the call might never have ended without its limits.
+    pub(crate) fn is_unending(&self) -> bool {
+        !self.is_reported && is_limit(&self.code)
+    }
+
+    /// Says why a new instance that timed out got no allowance for its setup.
+    pub(crate) fn without_setup(self) -> Self {
+        let detail = format!(
+            "{}; it got no time for setup, since recent calls used all of that without ending",
+            self.detail
+        );
+        Self::new(&self.code, detail)
+    }
+
     /// The failure of a parked timer that is redriven to a version without timers.
     pub(crate) fn no_timers() -> Self {
         let detail = "the event is that of a timer, but this version has no timers";
@@ -126,6 +169,11 @@ impl Failure {
     }
 }
 
+/// Whether a failure with this code comes from the limit on time, fuel or memory.
+pub(crate) fn is_limit(code: &str) -> bool {
+    [TIMEOUT, OUT_OF_MEMORY].contains(&code)
+}
+
 /// A problem that a plugin reported, truncated to fit into a response. An invalid JSON Pointer
 /// would mislead, and is left out.
 pub(crate) fn problem(pointer: String, own: &str, detail: &str) -> Problem {
@@ -166,6 +214,46 @@ fn functions(error: &Error) -> String {
     format!(", in {}", names.join(", called by "))
 }
 
+/// The code and the description of the limit that ended a call, if one did.
+fn exceeded_limit(error: &Error, call: FailedCall<'_>) -> Option<(&'static str, String)> {
+    let Allowance { time, fuel } = call.allowance;
+    match error.downcast_ref::<TimedOut>() {
+        Some(TimedOut::Running) => {
+            return Some((TIMEOUT, format!("time limit of {} ms", time.as_millis())));
+        }
+        Some(TimedOut::Skipping) => {
+            let limit = format!("limit of {SKIPPED_PAGES_MAX} skipped pages of expired values");
+            return Some((TIMEOUT, limit));
+        }
+        None => {}
+    }
+
+    let trap = error.downcast_ref::<Trap>();
+    if trap == Some(&Trap::OutOfFuel) {
+        return Some((TIMEOUT, format!("instruction limit of {fuel}")));
+    }
+    if call.memory_refused {
+        let limit = format!("memory limit of {}", size(call.limits.memory_bytes_max));
+        return Some((OUT_OF_MEMORY, limit));
+    }
+
+    // The type of this error is private to wasmtime.
+    if trap.is_none() && format!("{error:#}").contains("fuel allocated for hostcalls") {
+        let bytes = size(call.limits.output_bytes_max);
+        let limit = format!("limit of {bytes} on bytes passed to the host");
+        return Some(("plugin_output_too_large", limit));
+    }
+    None
+}
+
+fn size(bytes: usize) -> String {
+    if bytes.is_multiple_of(1 << 20) {
+        format!("{} MiB", bytes >> 20)
+    } else {
+        format!("{bytes} bytes")
+    }
+}
+
 impl CallError {
     /// Adds what the plugin printed before it failed.
     pub(crate) fn after(self, said: Option<String>) -> Self {
@@ -179,47 +267,38 @@ impl CallError {
         }
     }
 
-    /// Classifies a wasmtime error. `memory_refused` distinguishes a failed allocation from other
-    /// traps.
-    pub(crate) fn sort(error: &Error, memory_refused: bool) -> Self {
+    /// Classifies a wasmtime error.
+    pub(crate) fn sort(error: &Error, call: FailedCall<'_>) -> Self {
         if error.is::<PoolConcurrencyLimitError>() || has_moved(error) {
             return Self::Busy;
         }
 
         let failed = |code, detail: String| Self::Failed(Failure::new(code, detail));
-        if error.is::<TimedOut>() {
-            return failed("plugin_timeout", TimedOut.to_string());
-        }
         if let Some(denied) = error.downcast_ref::<Denied>() {
             return failed("plugin_denied", denied.to_string());
         }
+        if let Some((code, limit)) = exceeded_limit(error, call) {
+            let functions = functions(error);
+            let detail = format!(
+                "the plugin exceeded its {limit} during {}{}",
+                call.phase,
+                cut(&functions, FUNCTIONS_BYTES_MAX)
+            );
+            return failed(code, detail);
+        }
 
-        let trap = error.downcast_ref::<Trap>();
-        if trap == Some(&Trap::OutOfFuel) {
-            return failed(
-                "plugin_timeout",
-                "the plugin exceeded its instruction limit".into(),
-            );
-        }
-        if memory_refused {
-            return failed(
-                "plugin_out_of_memory",
-                "the plugin exceeded its memory limit".into(),
-            );
-        }
-        if let Some(trap) = trap {
-            let detail = format!("the plugin trapped: {trap}{}", functions(error));
+        if let Some(trap) = error.downcast_ref::<Trap>() {
+            let limit = match trap {
+                Trap::StackOverflow => {
+                    format!(" ({} KiB) during {}", STACK_BYTES_MAX >> 10, call.phase)
+                }
+                _ => String::new(),
+            };
+            let detail = format!("the plugin trapped: {trap}{limit}{}", functions(error));
             return failed("plugin_trap", detail);
         }
 
-        // The type of this error is private to wasmtime.
         let text = format!("{error:#}");
-        if text.contains("fuel allocated for hostcalls has been exhausted") {
-            return failed(
-                "plugin_output_too_large",
-                "the plugin exceeded the limit on bytes passed to the host".into(),
-            );
-        }
         match missing_function(&text) {
             Some(name) if name.starts_with("wasi:cli/exit@") => {
                 failed("plugin_exit", "the plugin exited".into())

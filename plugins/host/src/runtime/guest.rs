@@ -22,7 +22,7 @@ use crate::runtime::random::Random;
 use crate::runtime::slow_lane::{Permit, Place, SlowLane, thread_time};
 
 /// Pages of expired values that the scans of one call may skip: more than a full state has.
-const SKIPPED_PAGES_MAX: u32 = 2_048;
+pub(crate) const SKIPPED_PAGES_MAX: u32 = 2_048;
 
 /// The data of a store.
 pub(crate) struct Guest {
@@ -68,9 +68,14 @@ pub(crate) struct PinnedLookup {
     pub(crate) table: Arc<LookupTable>,
 }
 
-/// The call exceeded its time limit.
+/// Why the host ended a call that took too long.
 #[derive(Debug)]
-pub(crate) struct TimedOut;
+pub(crate) enum TimedOut {
+    /// It exceeded its running time.
+    Running,
+    /// Its scans skipped too many pages of expired values.
+    Skipping,
+}
 
 impl std::fmt::Display for TimedOut {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -276,7 +281,7 @@ impl Guest {
         let slice = guest.place.leave();
         guest.ran += slice.unwrap_or(FIRST_SLICE + guest.host_time);
         if guest.ran > guest.time_max {
-            return Err(wasmtime::Error::new(TimedOut));
+            return Err(wasmtime::Error::new(TimedOut::Running));
         }
         Ok(UpdateDeadline::YieldCustom(1, Box::pin(guest.next_slice())))
     }
@@ -298,7 +303,7 @@ impl Guest {
         self.place.leave();
         self.skipped_pages += 1;
         if self.skipped_pages > SKIPPED_PAGES_MAX {
-            return Err(wasmtime::Error::new(TimedOut));
+            return Err(wasmtime::Error::new(TimedOut::Skipping));
         }
         Ok(self.next_slice())
     }

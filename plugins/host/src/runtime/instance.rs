@@ -8,23 +8,26 @@ use millrace_model::config::plugin::World;
 use millrace_model::limit::plugin_call_units;
 use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::state::{Write, Writes};
+use millrace_model::rollout::trial::CallCost;
 use millrace_model::{Event as CloudEvent, Timestamp};
 use wasmtime::Store;
 use wasmtime::component::{self, ComponentNamedList, Func, Lift, Lower};
 
 use crate::observe::log_writer::LogWriter;
+use crate::runtime::allowance::{Allowance, Phase};
 use crate::runtime::clock::FIRST_SLICE_TICKS;
 use crate::runtime::compiled::Compiled;
 use crate::runtime::contract::{
     self, Change, Description, Event, MIGRATE, OldEntry, Output, Payload, Problem, Refusal, Setup,
     Wishes, entry,
 };
-use crate::runtime::failure::{CallError, Failure, problem};
+use crate::runtime::failure::{CallError, FailedCall, Failure, problem};
 use crate::runtime::footprint::Footprint;
 use crate::runtime::guest::{Guest, PinnedLookup};
 use crate::runtime::memory_budget::{Claim, Lease};
 use crate::runtime::sandbox::Sandbox;
 use crate::runtime::slow_lane::Permit;
+use crate::runtime::stopwatch::Stopwatch;
 
 /// A plugin's decision for one event.
 #[derive(Clone, Debug, PartialEq)]
@@ -106,7 +109,12 @@ pub(crate) struct Instance {
     batches: u32,
     /// The factor by which the last call's time and fuel limits were multiplied.
     units: u32,
+    /// What the last call was allowed to use.
+    allowance: Allowance,
+    /// What the next call with events gets on top, for the setup of libraries.
+    setup: Option<Allowance>,
     footprint: Footprint,
+    stopwatch: Stopwatch,
     /// Its linear memory when it first became idle.
     settled_bytes: Option<usize>,
 }
@@ -124,23 +132,22 @@ impl Instance {
     ) -> Result<Self, CallError> {
         let mut store = sandbox.store(log, lease);
         let mut footprint = Footprint::default();
-        let started = {
+        let mut stopwatch = Stopwatch::on();
+        let allowance = Allowance::of_setup(&sandbox.limits);
+        let started = async {
             let _running = sandbox.clock.run();
-            allow(
-                &mut store,
-                sandbox.limits.start_time_max,
-                sandbox.limits.fuel_max,
-            )?;
-            footprint
-                .measure(pin!(compiled.pre.instantiate_async(&mut store)))
-                .await
+            allow(&mut store, allowance)?;
+            let start = pin!(compiled.pre.instantiate_async(&mut store));
+            stopwatch.measure(pin!(footprint.measure(start))).await
         };
+        let started = started.await;
 
         footprint.initial_bytes = store.data().memory_bytes();
         store.data_mut().end();
         store.data_mut().write_lines(&[]);
 
-        let instance = started.map_err(|error| failed(&error, store.data()))?;
+        let instance = started
+            .map_err(|error| failed(&error, sandbox, store.data(), Phase::Startup, allowance))?;
         let run = function(&mut store, instance, entry(compiled.world))?;
         Ok(Self {
             sandbox: Arc::clone(sandbox),
@@ -150,7 +157,10 @@ impl Instance {
             run,
             batches: 0,
             units: 1,
+            allowance,
+            setup: None,
             footprint,
+            stopwatch,
             settled_bytes: None,
         })
     }
@@ -161,8 +171,7 @@ impl Instance {
     /// [`CallError`] when the call fails.
     pub(crate) async fn describe(&mut self) -> Result<Description, CallError> {
         let describe = function(&mut self.store, self.instance, "describe")?;
-        let time = self.sandbox.limits.start_time_max;
-        let described = self.call(describe, time, ()).await;
+        let described = self.call(describe, Phase::Describe, ()).await;
         self.write_lines(&[]);
         described.map(|(description,)| description)
     }
@@ -181,8 +190,7 @@ impl Instance {
         setup: Setup<'_>,
     ) -> Result<Result<Wishes, Vec<Problem>>, CallError> {
         let configure = function(&mut self.store, self.instance, "configure")?;
-        let time = self.sandbox.limits.start_time_max;
-        let configured = self.call(configure, time, (setup,)).await;
+        let configured = self.call(configure, Phase::Configure, (setup,)).await;
         self.write_lines(&[]);
         configured.map(|(result,)| result)
     }
@@ -205,16 +213,19 @@ impl Instance {
         let sizes = batch.iter().filter_map(|event| event.body.map(<[u8]>::len));
         self.units = plugin_call_units(sizes.max().unwrap_or(0));
 
-        let time = self.sandbox.limits.run_time_max;
+        let phase = match self.setup {
+            Some(_) => Phase::FirstCall,
+            None => Phase::Call,
+        };
         let results: Vec<Result<Decision, Failure>> = match self.world {
-            World::Filter => decisions(self.call(self.run, time, (batch,)).await?, Decision::Keep),
-            World::Router => decisions(self.call(self.run, time, (batch,)).await?, Decision::To),
+            World::Filter => decisions(self.call(self.run, phase, (batch,)).await?, Decision::Keep),
+            World::Router => decisions(self.call(self.run, phase, (batch,)).await?, Decision::To),
             World::Transform => decisions(
-                self.call(self.run, time, (batch,)).await?,
+                self.call(self.run, phase, (batch,)).await?,
                 Decision::Outputs,
             ),
             World::Admission => {
-                let (returned,): (Vec<_>,) = self.call(self.run, time, (batch,)).await?;
+                let (returned,): (Vec<_>,) = self.call(self.run, phase, (batch,)).await?;
                 let returned = returned.into_iter().map(Decision::admission);
                 returned.map(Ok).collect()
             }
@@ -223,7 +234,7 @@ impl Instance {
                     let detail = "a stateful plugin handles one event at a time";
                     return Err(CallError::Failed(Failure::contract(detail)));
                 };
-                let (returned,) = self.call(self.run, time, (*event,)).await?;
+                let (returned,) = self.call(self.run, phase, (*event,)).await?;
                 decisions((vec![returned],), Decision::Outputs)
             }
         };
@@ -250,9 +261,8 @@ impl Instance {
     ) -> Result<Result<(), Failure>, CallError> {
         self.units = 1;
         let migrate = function(&mut self.store, self.instance, MIGRATE)?;
-        let time = self.sandbox.limits.run_time_max;
         let (returned,): (Result<(), contract::Failure>,) =
-            self.call(migrate, time, (old,)).await?;
+            self.call(migrate, Phase::Migrate, (old,)).await?;
         Ok(returned.map_err(Failure::of_plugin))
     }
 
@@ -292,6 +302,29 @@ impl Instance {
         self.store.data_mut().begin_slowly(place);
     }
 
+    /// Gives the next call this allowance on top of its own.
+    pub(crate) fn allow_setup(&mut self, extra: Allowance) {
+        self.setup = Some(extra);
+    }
+
+    /// Stops measuring the exact time of calls, which only [`Self::cost`] needs.
+    pub(crate) fn stop_timing(&mut self) {
+        self.stopwatch.is_on = false;
+    }
+
+    /// What the last call used, beside its limits.
+    pub(crate) fn cost(&self) -> CallCost {
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        CallCost {
+            fuel: self.fuel(),
+            fuel_max: self.allowance.fuel,
+            micros: micros(self.stopwatch.time),
+            micros_max: micros(self.allowance.time),
+            memory_bytes: self.memory_bytes() as u64,
+            memory_bytes_max: self.sandbox.limits.memory_bytes_max as u64,
+        }
+    }
+
     /// Whether it has not run a batch yet.
     pub(crate) fn is_fresh(&self) -> bool {
         self.batches == 0
@@ -305,19 +338,12 @@ impl Instance {
     /// Instructions that the last call used, even if it failed.
     pub(crate) fn fuel(&self) -> u64 {
         let left = self.store.get_fuel().unwrap_or(0);
-        self.fuel_max().saturating_sub(left)
+        self.allowance.fuel.saturating_sub(left)
     }
 
     /// The factor by which the last call's time and fuel limits were multiplied.
     pub(crate) fn units(&self) -> u32 {
         self.units
-    }
-
-    fn fuel_max(&self) -> u64 {
-        self.sandbox
-            .limits
-            .fuel_max
-            .saturating_mul(self.units.into())
     }
 
     /// Bytes of linear memory.
@@ -344,56 +370,71 @@ impl Instance {
         self.store.data_mut().lease().resume(linear_bytes, claim)
     }
 
-    /// Whether it may be kept for later batches: it is not too old, and does not seem to leak.
-    pub(crate) fn keeps(&self) -> bool {
-        let limits = &self.sandbox.limits;
-        let growth = self
-            .settled_bytes
-            .map_or(0, |settled| self.memory_bytes() - settled);
-        self.batches < limits.instance_batches_max && growth <= limits.instance_growth_bytes_max
+    /// The number of calls with events so far.
+    pub(crate) fn batches(&self) -> u32 {
+        self.batches
     }
 
-    async fn call<P, R>(
-        &mut self,
-        function: Func,
-        time: Duration,
-        params: P,
-    ) -> Result<R, CallError>
+    /// The bytes by which its linear memory has grown since it first became idle.
+    pub(crate) fn growth_bytes(&self) -> usize {
+        self.settled_bytes
+            .map_or(0, |settled| self.memory_bytes() - settled)
+    }
+
+    async fn call<P, R>(&mut self, function: Func, phase: Phase, params: P) -> Result<R, CallError>
     where
         P: ComponentNamedList + Lower + Send + Sync,
         R: ComponentNamedList + Lift + Send + Sync + 'static,
     {
-        let result = {
-            let _running = self.sandbox.clock.run();
-            let fuel = self.fuel_max();
-            allow(&mut self.store, time * self.units, fuel)?;
-            match function.typed::<P, R>(&self.store) {
-                Ok(function) => {
-                    let call = pin!(function.call_async(&mut self.store, params));
-                    self.footprint.measure(call).await
-                }
-                Err(error) => Err(error),
+        let limits = &self.sandbox.limits;
+        self.allowance = match phase {
+            Phase::Startup | Phase::Describe | Phase::Configure => Allowance::of_setup(limits),
+            Phase::FirstCall | Phase::Call | Phase::Migrate => {
+                Allowance::of_call(limits, self.units).plus(self.setup.take().unwrap_or_default())
             }
         };
+
+        let result = async {
+            let _running = self.sandbox.clock.run();
+            allow(&mut self.store, self.allowance)?;
+            let function = function.typed::<P, R>(&self.store)?;
+            let call = pin!(function.call_async(&mut self.store, params));
+            let call = pin!(self.footprint.measure(call));
+            self.stopwatch.measure(call).await
+        };
+        let result = result.await;
+
         self.store.data_mut().end();
-        result.map_err(|error| failed(&error, self.store.data()))
+        let guest = self.store.data();
+        result.map_err(|error| failed(&error, &self.sandbox, guest, phase, self.allowance))
     }
 }
 
-fn failed(error: &wasmtime::Error, guest: &Guest) -> CallError {
+fn failed(
+    error: &wasmtime::Error,
+    sandbox: &Sandbox,
+    guest: &Guest,
+    phase: Phase,
+    allowance: Allowance,
+) -> CallError {
     if let Some(bytes) = guest.starved_at() {
         return CallError::Starved(bytes);
     }
-    CallError::sort(error, guest.memory_refused()).after(guest.output_tail())
+
+    let call = FailedCall {
+        phase,
+        allowance,
+        limits: &sandbox.limits,
+        memory_refused: guest.memory_refused(),
+    };
+    CallError::sort(error, call).after(guest.output_tail())
 }
 
 /// Grants one call its time and its fuel.
-fn allow(store: &mut Store<Guest>, time: Duration, fuel: u64) -> Result<(), CallError> {
-    store.data_mut().begin(time);
+fn allow(store: &mut Store<Guest>, allowance: Allowance) -> wasmtime::Result<()> {
+    store.data_mut().begin(allowance.time);
     store.set_epoch_deadline(FIRST_SLICE_TICKS.into());
-    store
-        .set_fuel(fuel)
-        .map_err(|error| CallError::sort(&error, false))
+    store.set_fuel(allowance.fuel)
 }
 
 fn function(

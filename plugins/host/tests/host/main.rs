@@ -13,6 +13,7 @@ mod languages;
 mod notifications;
 mod planning;
 mod random;
+mod setup;
 mod slow_compiler;
 mod stateful;
 mod support;

@@ -12,6 +12,7 @@ use millrace_model::router::{MigrateRequest, Migrated, Plan, PlanRequest, PlanSc
 use millrace_model::{BoxFuture, Event, Router, Timestamp};
 use serde_json::json;
 
+use crate::setup::tight;
 use crate::support::{World, event, events, fixture, guest, name};
 
 /// A state in memory.
@@ -116,7 +117,10 @@ impl PluginStateAccess for Notes {
 
 /// A catalog with a subscription whose plugin remembers.
 async fn world(plugin: Vec<u8>, config: serde_json::Value) -> World {
-    let mut world = World::new();
+    subscribed(World::new(), plugin, config).await
+}
+
+async fn subscribed(mut world: World, plugin: Vec<u8>, config: serde_json::Value) -> World {
     world.push("p", plugin).await;
     world.queue("q");
     let plugin = json!({"name": "p", "version": "1", "config": config});
@@ -182,6 +186,17 @@ async fn state_changes_of_a_failed_event_are_discarded_and_later_events_wait() {
         assert_eq!(failed, [false, false, true, false], "{failing}");
         assert_eq!(plans[3].rejection, Some(Rejection::PlansTooLarge));
     }
+}
+
+#[tokio::test]
+async fn an_event_that_is_repeated_for_its_setup_counts_once() {
+    let world = subscribed(World::with(tight()), fixture("recall"), json!({})).await;
+
+    let request = request(&world, events(&["go", "build", "build"]));
+    let plans = world.host.plan(request).await.unwrap();
+
+    let left: Vec<_> = plans.iter().map(left).collect();
+    assert_eq!(left, ["1", "2", "3"].map(|count| Some(("seen", count))));
 }
 
 #[tokio::test]

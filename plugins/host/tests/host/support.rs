@@ -203,6 +203,7 @@ impl World {
             digest: inspection.digest.clone(),
             bytes: component.len() as u64,
             uploaded_at: Timestamp(0),
+            declared_version: None,
             description: inspection.description,
         });
         self.store

@@ -129,6 +129,7 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("redo_subscription ChangeRedo.role ChangeRedo.append ChangeRedo.partial ChangeRedo.limit", Own("they select or order the corrections of a redo, with its rights")),
     ("ChangeRedo.destroy ChangeRedo.admission", Own("they need `queue:purge` and `topic:peek`, see `catalog::projects::redos`")),
     ("PluginBinding.lookups Candidate.lookups Trial.lookups get_lookup_version", Own("they need `lookup:use`, see `plugins::lookups::rights`")),
+    ("get_all_plugin_logs", Own("it needs the same rights as the log of each version")),
     ("get_lookup list_lookups", Own("they show no rows, and only count the users that the caller may not read")),
     ("put_lookup_version delete_lookup_version", Own("they change no version that a stage pins")),
     ("Admission.then", Own("they need `plugin:use`, as a single plugin does")),

@@ -45,6 +45,11 @@ pub fn moody_text() -> String {
     fixture("shell.wat").replace("{{core module}}", &fixture("moody.wat"))
 }
 
+/// The source of a router plugin whose costs depend on the first letter of an event's type.
+pub fn lazy_text() -> String {
+    fixture("shell.wat").replace("{{core module}}", &fixture("lazy.wat"))
+}
+
 /// The source of an admission plugin that refuses the events whose type starts with `letter`. It
 /// traps on `t`, and replaces the data for `c`.
 pub fn gate_text(letter: char) -> String {

@@ -1,5 +1,7 @@
 //! Plugin versions: upload, check, show, list, delete.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
@@ -40,6 +42,9 @@ pub(crate) struct VersionView<'a> {
     name: &'a str,
     /// Version, as uploaded.
     version: &'a str,
+    /// The version that the component declares, if it was uploaded under another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    declared_version: Option<&'a str>,
     /// When it was stored; the start of 1970 if it is not.
     #[schema(format = DateTime)]
     uploaded_at: String,
@@ -120,6 +125,10 @@ pub(crate) struct SummaryView<'a> {
     name: &'a Name,
     /// The versions, sorted as strings.
     versions: Vec<&'a str>,
+    /// For each version that is not the one which its component declares: the declared one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(required = false)]
+    declared_versions: BTreeMap<&'a str, &'a str>,
 }
 
 /// A page of the stored plugins, and the shipped ones.
@@ -168,6 +177,7 @@ impl<'a> VersionView<'a> {
         Self {
             name: version.name.as_str(),
             version: &version.version,
+            declared_version: version.declared_version.as_deref(),
             uploaded_at: rfc3339::text(version.uploaded_at),
             is_stored: is_stored(version),
             component: component(&version.digest, version.bytes, &version.description),
@@ -223,6 +233,11 @@ pub(crate) async fn list(call: Call) -> Reply {
                 .versions
                 .iter()
                 .map(|stored| stored.version.as_str())
+                .collect(),
+            declared_versions: plugin
+                .versions
+                .iter()
+                .filter_map(|it| Some((it.version.as_str(), it.declared_version.as_deref()?)))
                 .collect(),
         },
     );

@@ -40,7 +40,7 @@ pub(crate) const READ: &[Param] = &[
     LIMIT,
 ];
 
-/// The log lines of a plugin version that the nodes still have.
+/// The log lines of a plugin that the nodes still have.
 #[derive(Serialize, ToSchema)]
 #[schema(as = PluginLog)]
 pub(crate) struct LogAnswer<'a> {
@@ -65,6 +65,8 @@ pub(crate) struct LineView<'a> {
     level: &'static str,
     /// The text, truncated to 4 KiB.
     text: &'a str,
+    /// The version of the plugin.
+    version: &'a str,
     /// The node on which the plugin ran.
     node: u64,
     /// The topic of the subscription for which the plugin ran.
@@ -87,6 +89,7 @@ impl<'a> From<&'a (u64, LogLine)> for LineView<'a> {
             at: rfc3339::text(line.at()),
             level: line.level.as_str(),
             text: &line.text,
+            version: line.plugin.rsplit('@').next().unwrap_or_default(),
             node: *node,
             topic: names.map(|(topic, _)| topic.as_str()),
             subscription: names.map(|(_, subscription)| subscription.as_str()),
@@ -97,7 +100,17 @@ impl<'a> From<&'a (u64, LogLine)> for LineView<'a> {
 }
 
 /// Shows what a plugin version wrote on all nodes.
-pub(crate) async fn read(mut call: Call) -> Reply {
+pub(crate) async fn read(call: Call) -> Reply {
+    let version = call.param("version").to_owned();
+    lines(call, Some(&version)).await
+}
+
+/// Shows what all versions of a plugin wrote on all nodes.
+pub(crate) async fn read_all(call: Call) -> Reply {
+    lines(call, None).await
+}
+
+async fn lines(mut call: Call, version: Option<&str>) -> Reply {
     let query = call.query()?;
     let since = query.get("since").map(position).transpose()?;
     call.keep_path_only();
@@ -111,7 +124,6 @@ pub(crate) async fn read(mut call: Call) -> Reply {
     };
 
     let plugin = &call.name("plugin")?;
-    let version = call.param("version");
     let observe = call.service().observe();
     let log = observe.plugin_log(
         call.principal,

@@ -5,8 +5,8 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_model::limit;
 use millrace_model::observe::printout::Printed;
-use millrace_model::rollout::trial::{PluginAnswer, Trial};
-use millrace_service::TrialResult;
+use millrace_model::rollout::trial::{CallCost, PluginAnswer, SetupCost, Trial};
+use millrace_service::{TrialReport, TrialResult};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -21,6 +21,9 @@ pub(crate) struct TrialAnswer<'a> {
     failed: usize,
     /// Each event, in order.
     results: Vec<TrialResultView<'a>>,
+    /// What a new instance costs; absent if none could start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    setup: Option<SetupCost>,
     /// What the plugin has printed.
     #[serde(skip_serializing_if = "Printed::is_empty")]
     #[schema(required = false)]
@@ -43,6 +46,9 @@ pub(crate) struct TrialResultView<'a> {
     alone: Option<&'a PluginAnswer>,
     /// WebAssembly instructions that the plugin used for the event.
     fuel: u64,
+    /// What the event costs in a call of its own; absent if the plugin did not get it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cost: Option<CallCost>,
     /// Whether the result is as expected; absent if the case has no expectation.
     #[serde(skip_serializing_if = "Option::is_none")]
     is_expected: Option<bool>,
@@ -55,7 +61,8 @@ impl<'a> From<&'a TrialResult> for TrialResultView<'a> {
             event: &result.event,
             answer: &result.tried.answer,
             alone: result.tried.alone.as_ref(),
-            fuel: result.tried.fuel,
+            fuel: result.tried.cost.map_or(0, |cost| cost.fuel),
+            cost: result.tried.cost,
             is_expected: result.is_expected,
         }
     }
@@ -70,7 +77,11 @@ pub(crate) async fn run(mut call: Call) -> Reply {
 
     let service = call.service();
     let rollout = service.rollout();
-    let (results, printed) = rollout
+    let TrialReport {
+        results,
+        setup,
+        printed,
+    } = rollout
         .try_plugin(call.principal, plugin, version, trial)
         .await?;
 
@@ -84,6 +95,7 @@ pub(crate) async fn run(mut call: Call) -> Reply {
         passed: count(true),
         failed: count(false),
         results: results.iter().map(TrialResultView::from).collect(),
+        setup,
         printed,
     };
 

@@ -43,6 +43,10 @@ use crate::failure::{self, Problem};
 use crate::input::stages;
 use state::BrokerState;
 
+/// Why a plugin is refused as impure, without the results that show it.
+const IMPURE: &str = "the plugin keeps state between events, such as a counter or a generator of \
+    ids: `millrace plugin try NAME@VERSION --topic TOPIC` shows the events and both results";
+
 const NOT_ATOMIC: &str = "The writes are not atomic: an event that arrives between them can get \
                           a mixture of the old and the new routing. Upgrade the cluster to \
                           format 6 to change them as one unit.";
@@ -431,7 +435,7 @@ impl Planner<'_> {
             code: problem.code.clone(),
             detail: match problem.code.as_str() {
                 // The broker's message quotes results for events.
-                "impure_plugin" => "the plugin keeps state between events".to_owned(),
+                "impure_plugin" => IMPURE.to_owned(),
                 // An apply never cascades.
                 _ if problem.has_condition("has_subscriptions") => {
                     format!("topic {:?} has subscriptions: delete them first", key.name)

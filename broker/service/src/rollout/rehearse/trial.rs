@@ -12,7 +12,9 @@ use millrace_model::document::JsonDocument;
 use millrace_model::exact::lossless;
 use millrace_model::messaging::state::{self, Entry};
 use millrace_model::observe::printout::{Printed, Printout};
-use millrace_model::rollout::trial::{StoredEvents, Trial, TrialCase, TrialOutcome, TrialRequest};
+use millrace_model::rollout::trial::{
+    SetupCost, StoredEvents, Trial, TrialCase, TrialOutcome, TrialRequest,
+};
 use millrace_model::router::ConfigureError;
 use millrace_model::{Event, Name, PluginVersion, Problem, Timestamp, limit, problem};
 use serde_json::value::{RawValue, to_raw_value};
@@ -24,7 +26,7 @@ use crate::messaging::plugin_state::StepMemory;
 use crate::{EventSelection, MemoryReservation, Principal, Rollout, ServiceError};
 
 /// How long a trial may take.
-const TRIAL_MAX: Duration = Duration::from_secs(5);
+const TRIAL_MAX: Duration = Duration::from_secs(10);
 
 /// The result of a plugin for one event of a trial.
 #[derive(Debug)]
@@ -39,6 +41,17 @@ pub struct TrialResult {
     pub is_expected: Option<bool>,
 }
 
+/// The results of a trial.
+#[derive(Debug)]
+pub struct TrialReport {
+    /// One for each event, in order.
+    pub results: Vec<TrialResult>,
+    /// What a new instance costs, if one could start.
+    pub setup: Option<SetupCost>,
+    /// What the plugin has printed in the first pass.
+    pub printed: Printed,
+}
+
 /// The events of a test run.
 struct TrialInput {
     accepted_at: Timestamp,
@@ -50,7 +63,6 @@ struct TrialInput {
 
 impl Rollout<'_> {
     /// Runs a plugin version on the events of a trial: all at once, and again one by one.
-    /// Returns the results, and what the plugin has printed in the first pass.
     ///
     /// # Errors
     /// `plugin_not_found`, `invalid_version`, a validation error, `plugin_refused_config`,
@@ -61,7 +73,7 @@ impl Rollout<'_> {
         name: &Name,
         version: &str,
         trial: Trial,
-    ) -> Result<(Vec<TrialResult>, Printed), ServiceError> {
+    ) -> Result<TrialReport, ServiceError> {
         self.auth()
             .authorize(principal, Action::Use, Resource::Plugin(name.as_str()))
             .await?;
@@ -105,12 +117,16 @@ impl Rollout<'_> {
             printout: Some(printout.clone()),
         };
         let tried = tokio::time::timeout(TRIAL_MAX, router.trial(request)).await;
-        let too_long = "the plugin took longer than 5 seconds: use fewer events";
+        let too_long = "the plugin took longer than 10 seconds: use fewer events";
         let tried =
             tried.map_err(|_| ServiceError::problem("/cases", "out_of_range", too_long))??;
-        let results = tried.into_iter().zip(events).zip(cases);
+        let results = tried.outcomes.into_iter().zip(events).zip(cases);
         let results = results.map(|((tried, event), case)| to_result(tried, event, case));
-        Ok((results.collect(), printout.printed()))
+        Ok(TrialReport {
+            results: results.collect(),
+            setup: tried.setup,
+            printed: printout.printed(),
+        })
     }
 
     /// Checks the lookups of a trial. Without any, the plugin runs at every format, since it runs

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use millrace_lane::Turn;
+use millrace_model::observe::plugin_log::Level;
 use millrace_model::router::PlanError;
 
 use super::{Binding, NotReady};
@@ -18,18 +19,45 @@ const RESTARTS_MAX: u32 = 12;
 impl Binding {
     /// An idle instance, or else a new one.
     pub(super) async fn instance(&self) -> Result<Configured, NotReady> {
-        let idle = self.shared.idle.take(self.key);
-        match idle.and_then(|idle| idle.resume(self.claim())) {
+        match self.idle_instance() {
             Some(instance) => Ok(instance),
             None => self.fresh().await,
         }
     }
 
-    /// Keeps an instance for the next run.
-    pub(super) fn keep(&self, instance: Configured) {
+    pub(super) fn idle_instance(&self) -> Option<Configured> {
+        self.shared.idle.take(self.key)?.resume(self.claim())
+    }
+
+    /// Keeps an instance for the next run, unless it is old, seems to leak, or holds something of
+    /// its events.
+    pub(super) fn release(&self, instance: Configured) {
+        let limits = &self.shared.sandbox.limits;
+        if instance.growth_bytes() > limits.instance_growth_bytes_max {
+            let reason = format!("grew by {} MiB", instance.growth_bytes() >> 20);
+            return self.note_growth(&instance, &reason);
+        }
+        if instance.batches() >= limits.instance_batches_max
+            || instance.retains_random()
+            || self.keeps_state()
+        {
+            return;
+        }
+
         let bytes = instance.memory_bytes();
         self.memory_bytes.store(bytes, Ordering::Relaxed);
         self.shared.idle.put(self.key, instance);
+    }
+
+    /// Logs and counts that an instance is replaced because of its memory.
+    pub(super) fn note_growth(&self, instance: &Configured, reason: &str) {
+        self.stats.replaced();
+        let line = format!(
+            "an instance {reason} within {} calls, and is replaced: the plugin may keep data of \
+             earlier events",
+            instance.batches()
+        );
+        self.log.write(vec![(Level::Warn, line)], 0, &[]);
     }
 
     /// Replaces an instance. It is dropped first, since its successor may wait for memory.
@@ -80,7 +108,15 @@ impl Binding {
             config: &self.config,
             destinations: &self.destinations,
         };
-        Ok(Configured::new(instance, setup).await?)
+        let startup = instance.cost();
+        let mut configured = Configured::new(instance, setup).await?;
+        if let Ok(instance) = &mut configured {
+            match &self.meter {
+                Some(meter) => meter.started(startup, instance.cost()),
+                None => instance.stop_timing(),
+            }
+        }
+        Ok(configured)
     }
 
     /// Waits for a turn to start. Additional runs skip this, since they may wait long for memory.

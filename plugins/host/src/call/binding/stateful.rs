@@ -14,6 +14,8 @@ use millrace_model::time::Timestamp;
 
 use super::{Binding, NotReady, PluginResult, kept};
 use crate::call::plan_budget::PlanBudget;
+use crate::call::setups::Grant;
+use crate::runtime::allowance::Allowance;
 use crate::runtime::configured::Configured;
 use crate::runtime::failure::{CallError, Failure};
 use crate::runtime::instance::{Decision, writes_bytes};
@@ -110,14 +112,13 @@ impl Binding {
             }
         }
         instance.lend(None);
-        if instance.keeps() && !instance.retains_random() {
-            self.keep(instance);
-        }
+        self.release(instance);
         Ok(())
     }
 
     /// Runs one event on the state, and returns its verdict with the instance to use next. A
-    /// failure in a used instance is retried in a new one.
+    /// failure in a used instance is retried in a new one, and a timeout there with an allowance
+    /// for setup.
     async fn handle_one(
         &self,
         mut instance: Configured,
@@ -139,6 +140,7 @@ impl Binding {
         if instance.retains_random() {
             instance = self.renew(instance).await?;
         }
+        let mut grant: Option<Grant<'_>> = None;
         loop {
             let was_fresh = instance.is_fresh();
             instance.lend(Some(Arc::clone(memory)));
@@ -147,9 +149,14 @@ impl Binding {
             }
 
             memory.begin(at);
-            match self.call(&mut instance, &[event], at).await? {
-                Ok(mut verdicts) => {
-                    let mut verdict = verdicts.swap_remove(0);
+            let called = self.call_seeded(&mut instance, event, at).await?;
+            let had_setup = grant.is_some();
+            if let Some(grant) = grant.take() {
+                grant.end(instance.used(), called.as_ref().err());
+            }
+
+            match called {
+                Ok(mut verdict) => {
                     let result = &verdict.result;
                     if !was_fresh && matches!(result, Err(failure) if failure.may_succeed) {
                         self.stats.tried_again();
@@ -166,8 +173,18 @@ impl Binding {
                 }
                 // Data that earlier events left in the instance may be the cause.
                 Err(_) if !was_fresh => instance = self.renew(instance).await?,
-                Err(failure) => {
+                Err(mut failure) => {
                     memory.end(false);
+                    if failure.is_timeout() && !had_setup {
+                        let granted = self.setups.grant(&self.shared.sandbox.limits).await;
+                        grant = granted.map_err(NotReady::Now)?;
+                        if let Some(grant) = &grant {
+                            instance = self.renew(instance).await?;
+                            instance.allow_setup(grant.extra);
+                            continue;
+                        }
+                        failure = failure.without_setup();
+                    }
                     return Ok((PluginResult::of(Err(failure)), instance));
                 }
             }
@@ -216,8 +233,7 @@ impl Binding {
         }
 
         let StateAt { memory, at, .. } = state;
-        let mut instance = self.fresh().await?;
-        instance.lend(Some(Arc::clone(memory)));
+        let mut instance = self.migrating_instance(memory).await?;
 
         let mut part_keys_max = STATE_GET_KEYS_MAX;
         let mut ran = Duration::ZERO;
@@ -231,8 +247,8 @@ impl Binding {
             if part.len() > 1 && matches!(result, Err(CallError::Failed(_))) {
                 // The limits of a call may be too tight for these keys together.
                 part_keys_max = part.len() / 2;
-                instance = self.renew(instance).await?;
-                instance.lend(Some(Arc::clone(memory)));
+                drop(instance);
+                instance = self.migrating_instance(memory).await?;
                 continue;
             }
 
@@ -244,6 +260,18 @@ impl Binding {
             }
         }
         Ok(())
+    }
+
+    /// A new instance with access to the state. A failed migration is not repeated for each event,
+    /// so its first call can always have the allowance for setup.
+    async fn migrating_instance(
+        &self,
+        memory: &Arc<dyn PluginStateAccess>,
+    ) -> Result<Configured, NotReady> {
+        let mut instance = self.fresh().await?;
+        instance.lend(Some(Arc::clone(memory)));
+        instance.allow_setup(Allowance::of_setup(&self.shared.sandbox.limits));
+        Ok(instance)
     }
 }
 

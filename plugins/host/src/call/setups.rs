@@ -1,0 +1,157 @@
+//! [`Setups`]: grants a new instance extra time and fuel for its first call.
+//!
+//! Many libraries build their tables at first use, which can take longer than a call may. Such a
+//! call looks like an endless loop until it ends. So a binding extends one call at a time, and only
+//! rarely once extended calls have failed. It can always repeat a setup that it has seen to end.
+
+use std::time::{Duration, Instant};
+
+use millrace_model::router::PlanError;
+use parking_lot::Mutex;
+
+use crate::limits::Limits;
+use crate::runtime::allowance::Allowance;
+use crate::runtime::failure::Failure;
+
+/// The extended calls in a row that may exceed their limits, before the next one has to wait.
+const FAILURES_MAX: u32 = 2;
+
+/// The pause between further calls with the whole allowance.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// The setups of one binding.
+#[derive(Default)]
+pub(crate) struct Setups {
+    running: tokio::sync::Mutex<()>,
+    record: Mutex<Record>,
+}
+
+#[derive(Default)]
+struct Record {
+    /// The calls with the whole allowance since one has ended by itself. A running one counts.
+    failures: u32,
+    /// When the last of them began.
+    tried_at: Option<Instant>,
+    /// Twice what the most expensive setup has used.
+    proven: Option<Allowance>,
+}
+
+/// The right to make one extended call.
+pub(crate) struct Grant<'s> {
+    /// What the call gets on top of its own allowance.
+    pub(crate) extra: Allowance,
+    whole: Allowance,
+    record: &'s Mutex<Record>,
+    _running: tokio::sync::MutexGuard<'s, ()>,
+}
+
+impl Setups {
+    /// An allowance that has sufficed for the setup, if a first call has ever needed one.
+    pub(crate) fn proven(&self) -> Option<Allowance> {
+        self.record.lock().proven
+    }
+
+    /// Whether waiting for [`Self::grant`] can pay off.
+    pub(crate) fn may_grant(&self) -> bool {
+        self.record.lock().may_grant(Instant::now())
+    }
+
+    /// Waits for the extended call that is running, and grants the next one if it may be made.
+    ///
+    /// # Errors
+    /// [`PlanError::Overloaded`] when the wait is too long.
+    pub(crate) async fn grant(&self, limits: &Limits) -> Result<Option<Grant<'_>>, PlanError> {
+        let running = tokio::time::timeout(limits.memory_wait_max, self.running.lock()).await;
+        let running = running.map_err(|_| PlanError::Overloaded)?;
+
+        let whole = Allowance::of_setup(limits);
+        let extra = self.record.lock().grant(whole, Instant::now());
+        Ok(extra.map(|extra| Grant {
+            extra,
+            whole,
+            record: &self.record,
+            _running: running,
+        }))
+    }
+}
+
+impl Grant<'_> {
+    /// Ends a grant that was not needed, since an instance that is set up has run the event.
+    pub(crate) fn return_unused(self) {
+        self.record.lock().failures = 0;
+    }
+
+    /// Records what the call has used, and its failure if it failed as a whole.
+    pub(crate) fn end(self, used: Allowance, failure: Option<&Failure>) {
+        if !failure.is_some_and(Failure::is_unending) {
+            let proven = used.plus(used).at_most(self.whole);
+            self.record.lock().prove(proven);
+        }
+    }
+}
+
+impl Record {
+    fn may_grant(&self, now: Instant) -> bool {
+        // The last of the first calls may still be running, and succeed.
+        self.failures <= FAILURES_MAX || self.has_paused(now) || self.proven.is_some()
+    }
+
+    fn grant(&mut self, whole: Allowance, now: Instant) -> Option<Allowance> {
+        if self.failures >= FAILURES_MAX && !self.has_paused(now) {
+            return self.proven;
+        }
+        self.failures = self.failures.saturating_add(1);
+        self.tried_at = Some(now);
+        Some(whole)
+    }
+
+    fn prove(&mut self, allowance: Allowance) {
+        self.failures = 0;
+        self.proven = Some(allowance.at_least(self.proven.unwrap_or_default()));
+    }
+
+    fn has_paused(&self, now: Instant) -> bool {
+        self.tried_at.is_none_or(|at| now - at >= PAUSE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn allowance(ms: u64) -> Allowance {
+        Allowance {
+            time: Duration::from_millis(ms),
+            fuel: ms,
+        }
+    }
+
+    #[test]
+    fn endless_loops_get_the_setup_allowance_twice_and_then_once_per_pause() {
+        let whole = allowance(1_000);
+        let start = Instant::now();
+        let mut record = Record::default();
+
+        let grants = [(); 3].map(|()| record.grant(whole, start));
+        assert_eq!(grants, [Some(whole), Some(whole), None]);
+
+        let later = start + PAUSE;
+        assert_eq!(record.grant(whole, later), Some(whole));
+        assert!(!record.may_grant(later), "nobody waits for that call");
+        assert_eq!(record.grant(whole, later), None);
+    }
+
+    #[test]
+    fn a_setup_that_has_ended_is_granted_between_endless_loops() {
+        let whole = allowance(1_000);
+        let now = Instant::now();
+        let mut record = Record::default();
+        record.prove(allowance(600));
+        record.prove(allowance(200));
+
+        let grants = [(); 4].map(|()| record.grant(whole, now));
+
+        assert_eq!(grants[2..], [Some(allowance(600)); 2]);
+        assert!(record.may_grant(now));
+    }
+}
