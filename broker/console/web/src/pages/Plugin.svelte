@@ -12,7 +12,7 @@
   import Tabs from '../ui/Tabs.svelte'
   import Title from '../ui/Title.svelte'
   import Activity from './plugin/Activity.svelte'
-  import { targets } from './plugin/catalog'
+  import { targets, withDeclared } from './plugin/catalog'
   import Log from './plugin/Log.svelte'
   import Sheet from './plugin/Sheet.svelte'
   import Try from './plugin/Try.svelte'
@@ -59,8 +59,8 @@
         value={version.version}
         onchange={(event) => router.set({ version: event.currentTarget.value })}
       >
-        {#each plugin.versions.toReversed() as one (one.version)}<option>
-            {one.version}
+        {#each plugin.versions.toReversed() as one (one.version)}<option value={one.version}>
+            {withDeclared(one.version, one.declared_version)}
           </option>{/each}
       </select>
       <button class="button main" onclick={() => (asked = 'upload')}>
@@ -84,7 +84,7 @@
             <Sheet component={version} />
             <Facts
               facts={[
-                [text.version, version.version],
+                [text.version, withDeclared(version.version, version.declared_version)],
                 [text.stored, version.is_stored ? time(version.uploaded_at) : text.notStored],
                 [language.text.queues.bytes, bytes(version.bytes)],
                 [text.digest, version.digest],

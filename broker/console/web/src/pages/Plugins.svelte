@@ -8,7 +8,7 @@
   import State from '../ui/State.svelte'
   import Tabs from '../ui/Tabs.svelte'
   import Lookups from './lookup/Lookups.svelte'
-  import { plugins, targets } from './plugin/catalog'
+  import { plugins, targets, withDeclared } from './plugin/catalog'
   import Upload from './plugin/Upload.svelte'
   import { pageOf } from './routing/version'
 
@@ -55,7 +55,9 @@
                 <td class="grow">
                   <span class="row versions">
                     {#each plugin.versions.toReversed().slice(0, 5) as version (version)}
-                      <span class="tag">{version}</span>
+                      <span class="tag">
+                        {withDeclared(version, plugin.declared_versions?.[version])}
+                      </span>
                     {/each}
                     {#if plugin.versions.length > 5}
                       <span class="muted small">+{plugin.versions.length - 5}</span>

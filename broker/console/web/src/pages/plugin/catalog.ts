@@ -9,6 +9,7 @@ export const COMPILING = 15 * 60_000
 export interface Listed {
   name: string
   versions: string[]
+  declared_versions?: Record<string, string>
   /** The description of the version that comes with the broker, if there is one. */
   shipped?: string
 }
@@ -19,10 +20,14 @@ export async function plugins(signal: AbortSignal): Promise<Listed[]> {
   const all = new Map<string, Listed>(page.items.map((one) => [one.name, one]))
   for (const { name, version, description } of page.shipped ?? []) {
     const versions = [...new Set([version, ...(all.get(name)?.versions ?? [])])]
-    all.set(name, { name, versions, shipped: description })
+    all.set(name, { ...all.get(name), name, versions, shipped: description })
   }
   return [...all.values()].sort((one, other) => one.name.localeCompare(other.name))
 }
+
+/** A stored version, with the one that its author gave it. */
+export const withDeclared = (version: string, declared?: string | null) =>
+  declared ? `${version} (${declared})` : version
 
 /** All subscriptions and admissions. A user who may not list topics sees the subscriptions. */
 export async function targets(signal: AbortSignal): Promise<Target[]> {
