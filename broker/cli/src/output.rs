@@ -16,7 +16,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{ContentArrangement, Table};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -209,7 +209,8 @@ pub fn eprint_line(line: &str) {
 /// Creates a progress bar on standard error. The bar is hidden unless that is a terminal.
 pub fn progress(length: u64, unit: &str, verb: &'static str) -> ProgressBar {
     if !io::stderr().is_terminal() {
-        return ProgressBar::hidden();
+        // It keeps its length, which callers print in lines of their own.
+        return ProgressBar::with_draw_target(Some(length), ProgressDrawTarget::hidden());
     }
     let template = match unit {
         "bytes" => "{msg} {bar:30} {bytes}/{total_bytes} {bytes_per_sec} {eta}",
@@ -234,6 +235,13 @@ pub fn table() -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_progress_bar_has_a_length_without_a_terminal_too() {
+        let bar = progress(0, "events", "redoing");
+        bar.inc_length(900);
+        assert_eq!(bar.length(), Some(900));
+    }
 
     #[test]
     fn only_a_count_of_one_is_singular() {

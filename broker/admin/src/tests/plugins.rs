@@ -62,7 +62,7 @@ async fn versions_are_immutable_and_can_be_read_back() {
     let list = node.read("/v1/plugins").await;
     assert_eq!(
         list["items"],
-        json!([{"name": "router", "versions": ["1.2.0"]}])
+        json!([{"name": "router", "versions": ["1.2.0"], "declared_versions": {"1.2.0": "9.9.9"}}])
     );
     let plugin = node.read("/v1/plugins/router").await;
     assert_eq!(plugin["versions"][0]["version"], "1.2.0");
