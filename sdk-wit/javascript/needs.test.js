@@ -34,8 +34,10 @@ async function project(files) {
   async function run() {
     const { globals } = needs;
     const options = { define: marking(globals.hidden), prelude: await globalsModule(globals) };
-    const { code } = await bundle(`import '${PRELUDE}'; ${entry}`, root, out, options);
-    const ofEngine = `Uint8Array.fromBase64 = (text) => Uint8Array.from(decode(text));`;
+    const imports = [...needs.polyfills, PRELUDE].map((name) => `import '${name}';`).join('');
+    const { code } = await bundle(imports + entry, root, out, options);
+    const ofEngine = `delete globalThis.Intl;
+      Uint8Array.fromBase64 = (text) => Uint8Array.from(decode(text));`;
     const scope = { atob, btoa, decode: (text) => Buffer.from(text, 'base64') };
     return JSON.parse(
       runInNewContext(`${ofEngine}${hideFromTypeof(code)};JSON.stringify(result)`, scope),
@@ -93,24 +95,53 @@ test('time zones are added only for code that names one', async () => {
     "new Intl.DateTimeFormat('en', { timeZone: zone })": true,
     "new Date().toLocaleString('en', { timeZone: 'Asia/Tokyo' })": true,
     "new Date().toLocaleString('en', { timeZone: 'UTC' })": false,
+    "import 'aliased'": true,
     "import 'guesser'": false,
   };
-  const guesser = 'try { zone = Intl.DateTimeFormat().resolvedOptions().timeZone; } catch {}';
+  const packages = {
+    'node_modules/aliased/index.js': "const Raw = Intl.DateTimeFormat; new Raw('en', { timeZone })",
+    'node_modules/guesser/index.js':
+      'try { zone = Intl.DateTimeFormat().resolvedOptions().timeZone; } catch {}',
+  };
   for (const [index, hasZones] of Object.entries(expectations)) {
-    const files = { 'index.js': index, 'node_modules/guesser/index.js': guesser };
+    const files = { 'index.js': index, ...packages };
     assert.equal((await project(files)).globals.hasZones, hasZones, index);
   }
 });
 
 test('the build warns of globals that the sandbox lacks, but not of local names', async () => {
   const { warnings } = await project({
-    'index.js': "import 'plural'; result = [fetch('a'), ((Blob) => Blob.size)(result)];",
-    'node_modules/plural/index.js': 'try { new Intl.PluralRules(); } catch {}',
+    'index.js': "result = [fetch('a'), ((Blob) => Blob.size)(result), new Intl.NumberFormat()];",
   });
-  assert.deepEqual(warnings, [
-    'code in plural that needs Intl.PluralRules will not work in the sandbox',
-    'code in index.js that needs fetch will not work in the sandbox',
-  ]);
+  assert.deepEqual(warnings, ['index.js uses fetch, which the sandbox lacks']);
+});
+
+test('packages share one warning, without the globals that they test for', async () => {
+  const { warnings } = await project({
+    'index.js': "import 'careful'; import 'lists'; import 'loader';",
+    'node_modules/careful/index.js': "result = typeof Atomics === 'undefined' ? null : Atomics;",
+    'node_modules/lists/index.js': 'result = [new Intl.ListFormat(), new Intl.NumberFormat()];',
+    'node_modules/loader/index.js': 'result = () => new XMLHttpRequest();',
+  });
+  assert.deepEqual(
+    warnings.map((warning) => warning.split('\n').slice(1)),
+    [['  lists: Intl.ListFormat', '  loader: XMLHttpRequest']],
+  );
+});
+
+test('a fallback for Intl stays, with a warning, until the plugin imports Intl', async () => {
+  const index = "import form from 'plural'; result = form;";
+  const plural = `export default typeof Intl === 'undefined' ? 'fallback'
+    : [new Intl.NumberFormat().format(5), new Intl.PluralRules('pl').select(5)].join(' ');`;
+  const files = { 'node_modules/plural/index.js': plural };
+
+  const before = await project({ ...files, 'index.js': index });
+  assert.equal(await before.run(), 'fallback');
+  assert.match(before.warnings.join('\n'), /^plural can fail or give wrong results.*\/intl'`$/);
+
+  const intl = JSON.stringify(fileURLToPath(import.meta.resolve('millrace-plugin/intl')));
+  const mended = await project({ ...files, 'index.js': `${index} import ${intl};` });
+  assert.deepEqual([await mended.run(), mended.warnings], ['5 many', []]);
 });
 
 test('a binary file is imported as bytes, by the build and by Node.js', async () => {

@@ -69,7 +69,16 @@ export const zoneOf = ({ timeZone = 'UTC' }) =>
  */
 export function formatDate(date, options, parts) {
   const zone = zoneOf(options);
+  checkTextCalendar(options);
   return dateParts(date, withDefaults(options, parts), zone).reduce(append, '');
+}
+
+/**
+ * The calendar `iso8601` has the Gregorian fields in another layout, so only its parts are right.
+ * @param {Options} options
+ */
+export function checkTextCalendar(options) {
+  choice(options, 'calendar', ['gregory']);
 }
 
 /** @type {(text: string, part: Text[number]) => string} */
@@ -140,7 +149,7 @@ function joinPresent(texts, separator) {
  * @returns {Options}
  */
 export function withDefaults(options, parts) {
-  choice(options, 'calendar', ['gregory']);
+  choice(options, 'calendar', ['gregory', 'iso8601']);
   choice(options, 'numberingSystem', ['latn']);
   choice(options, 'dayPeriod', []);
 

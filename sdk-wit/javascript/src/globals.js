@@ -32,9 +32,10 @@ const LACKING = `Atomics Blob BroadcastChannel CompressionStream DecompressionSt
 const OF_BROWSERS = ['document', 'localStorage', 'navigator', 'window'];
 
 const INTL_PARTS = ['Collator', 'DateTimeFormat', 'NumberFormat'];
+const VISIBLE_INTL_PARTS = [...INTL_PARTS, 'PluralRules'];
 
 /** @typedef {{name: string, code: string}} File */
-/** @typedef {{hidden: string[], visible: string[]}} Globals */
+/** @typedef {{hidden: string[], visible: string[], showsIntl: boolean}} Globals */
 
 /**
  * Returns esbuild's `define` for marking free variables.
@@ -73,7 +74,8 @@ const reliesOn = (file, name) => uses(file, name) && !testsFor(file, name);
  */
 function needsZones(file) {
   const formats = new RegExp(`${MARK}Intl\\.DateTimeFormat\\((?!\\))`).test(file.code);
-  if (formats && /\btimeZone\b/.test(file.code)) return true;
+  const hasAlias = new RegExp(`= ${MARK}Intl\\.DateTimeFormat[;,]`).test(file.code);
+  if ((formats || (hasAlias && needsIntl(file))) && /\btimeZone\b/.test(file.code)) return true;
 
   const namesZone = /\btimeZone\b(?!: "UTC")/.test(file.code);
   return isOwn(file) && namesZone && /\.toLocale\w*String\(|Intl\.DateTimeFormat/.test(file.code);
@@ -92,12 +94,13 @@ function needsIntl(file) {
  */
 export function globalsFor(files, { isAsync, usesNode }) {
   const hasZones = files.some(needsZones);
+  const showsIntl = files.some(({ name }) => name === `${SDK_PREFIX}visible-intl.js`);
 
   // Code that is written for Node.js may also look for its globals in `globalThis`.
   const visible = usesNode ? ['Buffer', 'process'] : [];
   if (usesNode || isAsync) visible.push(...TIMERS);
 
-  // `Intl` is always hidden, since a package that sees it would expect all of its parts.
+  // `Intl` is hidden, since a package that sees it would expect all of its parts.
   const hidden = Object.keys(SOURCES).filter((name) => {
     if (name === 'Intl') return hasZones || files.some(needsIntl);
     return !visible.includes(name) && files.some((file) => reliesOn(file, name));
@@ -105,7 +108,7 @@ export function globalsFor(files, { isAsync, usesNode }) {
 
   const supplied = [...visible, ...hidden];
   const hasCallbacks = [...TIMERS, 'process'].some((name) => supplied.includes(name));
-  return { visible, hidden, hasZones, hasCallbacks };
+  return { visible, hidden, hasZones, showsIntl, hasCallbacks };
 }
 
 /**
@@ -138,38 +141,86 @@ async function lazyBuffer() {
 }
 
 /**
- * Returns a warning for each API that the plugin or its packages name in vain.
+ * Returns the warnings about APIs that the plugin or its packages name in vain.
  * @param {File[]} files The bundle without the SDK's modules of Node.js, with marked variables.
  * @param {Globals} globals
  * @param {boolean} mayAwait
  */
-export function warningsFor(files, { hidden, visible }, mayAwait) {
-  /** @type {Map<string, Set<string>>} */
-  const apisByUser = new Map();
-  for (const file of files.filter(({ name }) => !name.startsWith(SDK_PREFIX))) {
-    const user = /^node_modules\/((@[^/]+\/)?[^/]+)/.exec(file.name)?.[1] ?? file.name;
-    const apis = [
-      ...missingIntlParts(file, hidden.includes('Intl')),
-      ...LACKING.filter((name) => uses(file, name) || file.code.includes(`globalThis.${name}(`)),
-      ...OF_BROWSERS.filter((name) => isOwn(file) && reliesOn(file, name)),
-      ...(!mayAwait && /\bcrypto\.subtle\./.test(file.code) ? ['crypto.subtle'] : []),
-    ].filter((name) => !visible.includes(name));
-    if (apis.length > 0) apisByUser.set(user, new Set([...(apisByUser.get(user) ?? []), ...apis]));
+export function warningsFor(files, globals, mayAwait) {
+  const own = files.filter(isOwn);
+  const ofPackages = files.filter(({ name }) => name.startsWith('node_modules/'));
+  const lacking = (/** @type {File} */ file) => lackingApis(file, mayAwait);
+
+  const warnings = apisByUser(own, lacking).map(
+    ([user, apis]) => `${user} uses ${apis}, which the sandbox lacks`,
+  );
+
+  const withoutIntl = [...own, ...ofPackages].filter((file) => missesIntl(file, globals));
+  for (const user of new Set(withoutIntl.map(userOf))) {
+    const effect = 'can fail or give wrong results, such as wrong plurals or number formats';
+    warnings.push(`${user} ${effect}, unless you add \`import 'millrace-plugin/intl'\``);
   }
 
-  return [...apisByUser].map(([user, apis]) => {
-    return `code in ${user} that needs ${[...apis].join(', ')} will not work in the sandbox`;
-  });
+  const lines = apisByUser(ofPackages, lacking).map(([user, apis]) => `\n  ${user}: ${apis}`);
+  if (lines.length > 0) {
+    warnings.push(
+      'these packages name APIs that the sandbox lacks. That matters only if you use a feature ' +
+        `that needs one, which then fails or can give a wrong result:${lines.join('')}`,
+    );
+  }
+  return warnings;
+}
+
+/** @param {File} file */
+const userOf = ({ name }) => /^node_modules\/((@[^/]+\/)?[^/]+)/.exec(name)?.[1] ?? name;
+
+/**
+ * Returns each package or own file that has APIs, with their list.
+ * @param {File[]} files
+ * @param {(file: File) => string[]} apisOf
+ */
+function apisByUser(files, apisOf) {
+  /** @type {Map<string, string[]>} */
+  const found = new Map();
+  for (const file of files) {
+    const apis = [...(found.get(userOf(file)) ?? []), ...apisOf(file)];
+    if (apis.length > 0) found.set(userOf(file), apis);
+  }
+  return [...found].map(([user, apis]) => [user, [...new Set(apis)].join(', ')]);
 }
 
 /**
  * @param {File} file
- * @param {boolean} hasIntl
+ * @param {boolean} mayAwait
  */
-function missingIntlParts(file, hasIntl) {
-  const mentions = file.code.matchAll(new RegExp(`(${MARK}|globalThis\\.)Intl\\??\\.(\\w+)`, 'g'));
-  const isReached = hasIntl && (!testsFor(file, 'Intl') || needsZones(file));
-  return [...mentions]
-    .filter(([, prefix, part]) => !(isReached && prefix === MARK && INTL_PARTS.includes(part)))
-    .map(([, , part]) => `Intl.${part}`);
+function lackingApis(file, mayAwait) {
+  const intlParts = intlMentions(file).map(({ part }) => part);
+  const isNeeded = isOwn(file) ? uses : reliesOn;
+  return [
+    ...intlParts.filter((part) => !VISIBLE_INTL_PARTS.includes(part)).map((part) => `Intl.${part}`),
+    ...LACKING.filter((name) => isNeeded(file, name) || file.code.includes(`globalThis.${name}(`)),
+    ...OF_BROWSERS.filter((name) => isOwn(file) && reliesOn(file, name)),
+    ...(!mayAwait && /\bcrypto\.subtle\./.test(file.code) ? ['crypto.subtle'] : []),
+  ];
+}
+
+/**
+ * Whether a file names a part of `Intl` that only `millrace-plugin/intl` would give it.
+ * @param {File} file
+ * @param {Globals} globals
+ */
+function missesIntl(file, { hidden, showsIntl }) {
+  if (showsIntl) return false;
+
+  const isReached = hidden.includes('Intl') && (!testsFor(file, 'Intl') || needsZones(file));
+  return intlMentions(file).some(({ part, isMarked }) => {
+    if (isReached && isMarked && INTL_PARTS.includes(part)) return false;
+    return VISIBLE_INTL_PARTS.includes(part);
+  });
+}
+
+/** @param {File} file */
+function intlMentions({ code }) {
+  const mentions = code.matchAll(new RegExp(`(${MARK}|globalThis\\.)Intl\\??\\.(\\w+)`, 'g'));
+  return [...mentions].map(([, prefix, part]) => ({ part, isMarked: prefix === MARK }));
 }

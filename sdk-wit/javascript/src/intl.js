@@ -1,16 +1,17 @@
 // The parts of `Intl` that the SDK's `toLocale…` functions can serve, with the same limits.
 import { compare } from './collation.js';
-import { dateParts, hourCycleOf, withDefaults, zoneOf } from './dates.js';
+import { checkTextCalendar, dateParts, hourCycleOf, withDefaults, zoneOf } from './dates.js';
 import { formatNumber } from './numbers.js';
-import { AMERICAN_ENGLISH, DEFAULT_ORDER, checkLocale, unsupported } from './options.js';
+import { DEFAULT_ORDER, checkLocale, englishOptions, unsupported } from './options.js';
 
 /** @import { Options } from './options.js' */
 
 const DATE_OPTIONS = `weekday era year month day hour minute second fractionalSecondDigits
   timeZoneName dateStyle timeStyle`.split(/\s+/);
 
+/** These throw with their name. `supportedValuesOf` is undefined, as packages call it with `?.`. */
 const MISSING_PARTS = `DisplayNames DurationFormat ListFormat Locale PluralRules
-  RelativeTimeFormat Segmenter getCanonicalLocales supportedValuesOf`.split(/\s+/);
+  RelativeTimeFormat Segmenter getCanonicalLocales`.split(/\s+/);
 
 class DateTimeFormat {
   #options;
@@ -19,16 +20,17 @@ class DateTimeFormat {
 
   /** @param {Options} options */
   constructor(/** @type {unknown} */ locales, options = {}) {
-    checkLocale(locales, AMERICAN_ENGLISH);
-    this.#options = { ...options };
+    this.#options = { ...englishOptions(locales, options) };
     this.#fields = withDefaults(this.#options, 'any');
     this.#zone = zoneOf(options);
   }
 
   /** Is bound, as the standard demands. */
   get format() {
-    return (/** @type {Date | number | undefined} */ date) =>
-      this.formatToParts(date).reduce((text, { value }) => text + value, '');
+    return (/** @type {Date | number | undefined} */ date) => {
+      checkTextCalendar(this.#options);
+      return this.formatToParts(date).reduce((text, { value }) => text + value, '');
+    };
   }
 
   /** @param {Date | number} [moment] */
@@ -44,7 +46,8 @@ class DateTimeFormat {
 
   resolvedOptions() {
     /** @type {Options} */
-    const resolved = { locale: 'en-US', calendar: 'gregory', numberingSystem: 'latn' };
+    const resolved = { locale: 'en-US', numberingSystem: 'latn' };
+    resolved.calendar = this.#options.calendar ?? 'gregory';
     resolved.timeZone = this.#zone.name;
     if (this.#fields.hour) {
       resolved.hourCycle = hourCycleOf(this.#fields);
@@ -61,10 +64,10 @@ class DateTimeFormat {
 class NumberFormat {
   /** @param {Options} options */
   constructor(/** @type {unknown} */ locales, options = {}) {
-    checkLocale(locales, AMERICAN_ENGLISH);
+    const allOptions = englishOptions(locales, options);
     /** @param {unknown} value */
     this.format = (value) =>
-      formatNumber(typeof value === 'bigint' ? value : Number(value), options);
+      formatNumber(typeof value === 'bigint' ? value : Number(value), allOptions);
   }
 
   formatToParts() {
@@ -87,15 +90,18 @@ class Collator {
  */
 const callable = (Class) => new Proxy(Class, { apply: (_, __, values) => new Class(...values) });
 
-/** @type {Record<string, unknown>} */
-export const Intl = {
+export const SUPPORTED_PARTS = {
   Collator: callable(Collator),
   DateTimeFormat: callable(DateTimeFormat),
   NumberFormat: callable(NumberFormat),
 };
 
+/** @type {Record<string, unknown>} */
+export const Intl = { ...SUPPORTED_PARTS };
+
 for (const name of MISSING_PARTS) {
+  const remedy = name === 'PluralRules' ? "add `import 'millrace-plugin/intl'`" : undefined;
   Intl[name] = function () {
-    throw unsupported(`Intl.${name}`);
+    throw unsupported(`Intl.${name}`, remedy);
   };
 }

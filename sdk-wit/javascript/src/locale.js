@@ -3,8 +3,9 @@
 // cannot. A whole polyfill of Intl would add its code and data to every instance.
 import { compare } from './collation.js';
 import { formatDate } from './dates.js';
+import { formatIndianDate } from './indian.js';
 import { formatNumber } from './numbers.js';
-import { AMERICAN_ENGLISH, DEFAULT_ORDER, checkLocale } from './options.js';
+import { DEFAULT_ORDER, checkLocale, englishOptions } from './options.js';
 
 /** @typedef {(this: any, ...parameters: any[]) => unknown} Method */
 
@@ -23,8 +24,7 @@ function define(prototype, name, method) {
 
 for (const { prototype } of [Number, BigInt]) {
   define(prototype, 'toLocaleString', function (locales, options = {}) {
-    checkLocale(locales, AMERICAN_ENGLISH);
-    return formatNumber(this.valueOf(), options);
+    return formatNumber(this.valueOf(), englishOptions(locales, options));
   });
 }
 
@@ -35,8 +35,8 @@ for (const [name, parts] of /** @type {const} */ ([
 ])) {
   define(Date.prototype, name, function (locales, options = {}) {
     if (Number.isNaN(this.getTime())) return 'Invalid Date';
-    checkLocale(locales, AMERICAN_ENGLISH);
-    return formatDate(this, options, parts);
+    if (parts === 'date' && locales === 'en-US-u-ca-indian') return formatIndianDate(this, options);
+    return formatDate(this, englishOptions(locales, options), parts);
   });
 }
 

@@ -24,6 +24,8 @@ export function needsOf(plugin, whole, isAsync) {
   const polyfills = Object.keys(POLYFILLS).filter((name) =>
     POLYFILLS[/** @type {keyof POLYFILLS} */ (name)].test(plugin.code),
   );
+  // Packages look for it while they load, and may be imported before it.
+  if (globals.showsIntl) polyfills.push('./visible-intl.js');
   if (globals.hasZones) polyfills.push('./zones.js');
   if (mayAwait && /\bsubtle\b/.test(plugin.code)) polyfills.push('./crypto/subtle.js');
 

@@ -4,7 +4,7 @@ import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { dataOf, runInSandbox } from './sandbox.js';
 
-const FOLDERS = ['plain', 'node', 'async'];
+const FOLDERS = ['plain', 'node', 'async', 'intl'];
 
 const samplesIn = (folder) => readdirSync(folder).map((name) => `./${folder}/${name}`);
 
