@@ -7,8 +7,10 @@ import re
 import sys
 import zlib
 from collections.abc import Callable, Iterator, Sequence
+from functools import cache
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import spec_from_file_location
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
@@ -47,12 +49,30 @@ def embed(folders: Sequence[str]) -> None:
         bytes_left -= len(embedded[path])
 
 
-def walk(folder: str) -> Iterator[str]:
+def walk(root: str) -> Iterator[str]:
+    """Lists the files of a package. The author's own hidden files may hold secrets."""
+    parent, name = os.path.split(os.path.normpath(root))
+    is_installed = name in installed_names(parent)
+    return walk_below(root, with_hidden_files=is_installed)
+
+
+@cache
+def installed_names(folder: str) -> set[str]:
+    """Returns the names in `folder` that pip has recorded as parts of a package."""
+    names: set[str] = set()
+    for record in Path(folder).glob("*.dist-info/RECORD"):
+        lines = record.read_text(encoding="utf-8").splitlines()
+        names.update(line.partition("/")[0] for line in lines)
+    return names
+
+
+def walk_below(folder: str, *, with_hidden_files: bool) -> Iterator[str]:
     for entry in os.scandir(folder):
-        if entry.name.startswith(".") or entry.name in SKIPPED_FOLDERS:
+        is_hidden = entry.name.startswith(".")
+        if entry.name in SKIPPED_FOLDERS or (is_hidden and not with_hidden_files):
             continue
         if entry.is_dir():
-            yield from walk(entry.path)
+            yield from walk_below(entry.path, with_hidden_files=with_hidden_files)
         elif entry.is_file() and not entry.name.endswith(SKIPPED_SUFFIXES):
             yield os.path.normpath(entry.path)
 

@@ -4,7 +4,6 @@ import gc
 import json
 import os
 import sys
-from collections import Counter
 from contextlib import suppress
 from importlib import import_module
 from types import ModuleType
@@ -89,12 +88,17 @@ def embed_packages(first_folders: list[str]) -> None:
 
 def omissions() -> list[str]:
     """Describes the files that did not fit, with a line for each package."""
-    counts = Counter((files.unmounted(path) or path).partition("/")[0] for path in files.omitted)
+    by_package: dict[str, list[str]] = {}
+    for path in sorted(files.omitted):
+        package, _, name = (files.unmounted(path) or path).partition("/")
+        by_package.setdefault(package, []).append(name)
+
     limit = f"{files.BYTES_MAX >> 20} MiB"
     return [
-        f"{package}: the component's {limit} of files have no room for the largest {count}. "
-        "If the plugin needs them, load them at module level."
-        for package, count in sorted(counts.items())
+        f"{package}: the component's {limit} of files have no room for the largest {len(names)}. "
+        "If the plugin needs them, load them at module level, as by one call for each language "
+        f"or table. They are: {', '.join(names)}"
+        for package, names in by_package.items()
     ]
 
 

@@ -1,6 +1,8 @@
 //! An author sees what a plugin costs, and finds it by the version that they gave it.
 
-use millrace_tests::{Broker, Client, assert_contains, assert_contains_all};
+use std::time::Duration;
+
+use millrace_tests::{Broker, Client, assert_contains, assert_contains_all, awaited};
 use serde_json::{Value, json};
 
 use crate::scene::{lazy_text, queue, subscribe, topic, upload_version};
@@ -52,19 +54,32 @@ fn each_case_shows_its_own_cost_and_the_setup_stands_apart() {
 }
 
 #[test]
-fn a_timeout_in_a_batch_and_alone_is_no_impurity() {
+fn an_asynchronous_subscription_skips_no_event_that_lacked_the_allowance_for_setup() {
     let broker = Broker::start();
     let client = broker.client();
     store(&client, "1");
+    topic(&client, "t");
+    queue(&client, "q");
+    let subscription = json!({
+        "run": "from_events", "on_failure": "skip",
+        "plugin": {"name": "lazy", "version": "1"},
+        "to": {"destinations": {"good": {"queue": "q"}}},
+    });
+    subscribe(&client, "t", "s", &subscription);
 
-    let trial = cases(&["loop", "loop"]);
-    let response = client.post("/v1/plugins/lazy/versions/1/try", &trial);
+    let loops = (0..8).map(
+        |id| json!({"specversion": "1.0", "id": id.to_string(), "source": "/s", "type": "loop"}),
+    );
+    let published = client.post_batch("/v1/topics/t/messages", &Value::from_iter(loops));
+    published.expect(200);
 
-    let response = response.with(200).json();
-    for result in response["results"].as_array().unwrap() {
-        assert_eq!(result["answer"]["reject"]["code"], "plugin_timeout");
-        assert_eq!(result["alone"], Value::Null, "{response}");
-    }
+    let first_reason = || {
+        let parked = client.read("/v1/topics/t/subscriptions/s/parked");
+        parked["items"][0]["reason"].as_str().map(str::to_owned)
+    };
+    let timeout = Duration::from_secs(120);
+    let reason = awaited("a parked event", timeout, first_reason, Option::is_some);
+    assert_contains(&reason.unwrap(), "a later attempt may pass");
 }
 
 #[test]
@@ -96,6 +111,10 @@ fn lists_show_the_declared_version_and_the_log_takes_a_plain_name() {
         format!(" warn @7.1.0 t/s5: {line}"),
     ];
     assert_contains_all(&log, &lines.each_ref().map(String::as_str));
+
+    broker.cli("publish t 1 --type loop").ok();
+    let errors = broker.cli("plugin logs lazy@3f9c --level error").ok();
+    assert_contains_all(&errors, &["the plugin exceeded its", "in spin"]);
 
     let missing = client.get("/v1/plugins/laz/logs");
     missing.refused(404, "plugin_not_found");

@@ -10,11 +10,17 @@ use serde_json::Value;
 
 use crate::client::response::decode;
 use crate::client::{Client, Endpoint, shipped};
+use crate::failure;
 use crate::input::values::{PluginChoice, PluginVersion};
 use crate::output::{self, Output, log_line};
 
 /// The pause between polls while a node does not respond.
 const MISSING_PAUSE: Duration = Duration::from_secs(1);
+
+/// The errors of a broker that has logs only by version.
+const OLDER_BROKER: [&str; 2] = ["upgrade_first", "not_found"];
+
+const BY_VERSION: &str = "Give NAME@VERSION; `millrace plugin show NAME` lists the versions.";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -71,8 +77,12 @@ impl LogsArgs {
     async fn first_page(&mut self, client: &mut Client) -> Result<Log> {
         let page = client.get_as(self.endpoint(false)).await;
         let is_shipped = !shipped::versions(&self.plugin.name).is_empty();
-        if page.is_ok() || self.plugin.version.is_some() || !is_shipped {
+        if page.is_ok() || self.plugin.version.is_some() {
             return page;
+        }
+        if !is_shipped {
+            let advise = |error, code| failure::with_advice(error, code, BY_VERSION);
+            return page.map_err(|error| OLDER_BROKER.into_iter().fold(error, advise));
         }
 
         // Before format 7, a broker has logs only by version.

@@ -283,7 +283,7 @@ pub const CODES: &[Code] = &[
     code(422, "invalid_address", "The address of a node is not `HOST:PORT`.")
         .fix("Use the node's peer address, as in `four:7441`."),
     code(422, "invalid_component", "The uploaded bytes are not a plugin that the broker can run.")
-        .fix("`errors` lists the problems. `millrace plugin build` compiles a plugin crate to a valid component."),
+        .fix("`errors` lists the problems. `millrace plugin build` compiles a plugin to a valid component."),
     code(422, "invalid_filter", "A subscription filter has invalid syntax.")
         .fix("`pointer` gives the position in the filter, and `detail` what is allowed there."),
     code(422, "invalid_lookup", "The uploaded lines are not a lookup.")

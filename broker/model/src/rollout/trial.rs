@@ -145,8 +145,8 @@ pub struct SetupCost {
     pub startup: CallCost,
     /// The call of `configure`.
     pub configure: CallCost,
-    /// The call with the first event, in which libraries may set themselves up. Absent if every
-    /// event failed, and for a stateful plugin, whose first event shows this cost.
+    /// The first call, in which libraries may set themselves up; measured with the last event that
+    /// passes. Absent for a stateful plugin, whose first event shows this cost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_call: Option<CallCost>,
 }

@@ -104,8 +104,8 @@ pub(crate) struct Binding {
     /// Whether a run waits for fuel. Only the first stage of a pipeline does: a later one that gave
     /// up would waste the work of those before it, on every attempt.
     pub(crate) waits_for_fuel: bool,
-    /// Copies of the binding share this, since their instances need the same setup.
-    setups: Arc<Setups>,
+    /// Grants first calls the allowance for setup.
+    pub(crate) setups: Arc<Setups>,
     /// Measures the calls of a test run.
     pub(crate) meter: Option<Meter>,
 }
@@ -143,6 +143,12 @@ impl Binding {
         // The plugins of a subscription share its fuel account.
         let tenant = Tenant::of(&version.name, Arc::as_ptr(&account).addr() as u64);
 
+        // A plan or a backtest must not use up the allowance of live events.
+        let setups = match owner {
+            Some(_) => shared.setups.of(&plugin, &config),
+            None => Arc::default(),
+        };
+
         let withholds = withheld::applies(&version, owner);
         let mut log = LogWriter::new(
             &shared.sandbox.log,
@@ -169,7 +175,7 @@ impl Binding {
             tenant,
             memory_bytes: AtomicUsize::new(0),
             waits_for_fuel: true,
-            setups: Arc::default(),
+            setups,
             meter: None,
             shared: Arc::clone(shared),
             plugin,
@@ -265,6 +271,9 @@ impl Binding {
                     let again = self.repeat_first_call(turn, rest[0], accepted_at, failure);
                     let again = Box::pin(again).await?;
                     is_set_up = again.is_ok();
+                    if let Err(failure) = &again {
+                        self.log_timeout(rest[0], failure);
+                    }
                     again.map(|verdict| vec![verdict])
                 }
                 result => result,

@@ -1,9 +1,12 @@
 //! [`Setups`]: grants a new instance extra time and fuel for its first call.
 //!
 //! Many libraries build their tables at first use, which can take longer than a call may. Such a
-//! call looks like an endless loop until it ends. So a binding extends one call at a time, and only
-//! rarely once extended calls have failed. It can always repeat a setup that it has seen to end.
+//! call looks like an endless loop until it ends. So a plugin gets one extended call at a time, and
+//! only rarely once such calls have failed. It can always repeat a setup that has been seen to end.
 
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use millrace_model::router::PlanError;
@@ -19,7 +22,14 @@ const FAILURES_MAX: u32 = 2;
 /// The pause between further calls with the whole allowance.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// The setups of one binding.
+/// The [`Setups`] that subscriptions share if they have the same plugin and configuration.
+#[derive(Default)]
+pub(crate) struct SharedSetups {
+    by_key: Mutex<HashMap<(String, u64), Weak<Setups>>>,
+    hasher: RandomState,
+}
+
+/// The setups of one plugin version with one configuration.
 #[derive(Default)]
 pub(crate) struct Setups {
     running: tokio::sync::Mutex<()>,
@@ -28,6 +38,8 @@ pub(crate) struct Setups {
 
 #[derive(Default)]
 struct Record {
+    /// Whether every call gets the whole allowance.
+    is_unrationed: bool,
     /// The calls with the whole allowance since one has ended by itself. A running one counts.
     failures: u32,
     /// When the last of them began.
@@ -45,7 +57,32 @@ pub(crate) struct Grant<'s> {
     _running: tokio::sync::MutexGuard<'s, ()>,
 }
 
+impl SharedSetups {
+    /// `plugin` is `name@version`, with its account.
+    pub(crate) fn of(&self, plugin: &str, config: &str) -> Arc<Setups> {
+        let key = (plugin.to_owned(), self.hasher.hash_one(config));
+        let mut by_key = self.by_key.lock();
+        if let Some(setups) = by_key.get(&key).and_then(Weak::upgrade) {
+            return setups;
+        }
+
+        if by_key.len() == by_key.capacity() {
+            by_key.retain(|_, setups| setups.strong_count() > 0);
+        }
+        let setups = Arc::default();
+        by_key.insert(key, Arc::downgrade(&setups));
+        setups
+    }
+}
+
 impl Setups {
+    /// For a test run, whose results must not depend on its other cases.
+    pub(crate) fn unrationed() -> Self {
+        let setups = Self::default();
+        setups.record.lock().is_unrationed = true;
+        setups
+    }
+
     /// An allowance that has sufficed for the setup, if a first call has ever needed one.
     pub(crate) fn proven(&self) -> Option<Allowance> {
         self.record.lock().proven
@@ -76,6 +113,11 @@ impl Setups {
 }
 
 impl Grant<'_> {
+    /// Whether a timeout with this grant shows that the event is at fault.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.extra == self.whole
+    }
+
     /// Ends a grant that was not needed, since an instance that is set up has run the event.
     pub(crate) fn return_unused(self) {
         self.record.lock().failures = 0;
@@ -93,11 +135,11 @@ impl Grant<'_> {
 impl Record {
     fn may_grant(&self, now: Instant) -> bool {
         // The last of the first calls may still be running, and succeed.
-        self.failures <= FAILURES_MAX || self.has_paused(now) || self.proven.is_some()
+        self.failures <= FAILURES_MAX || self.is_due(now) || self.proven.is_some()
     }
 
     fn grant(&mut self, whole: Allowance, now: Instant) -> Option<Allowance> {
-        if self.failures >= FAILURES_MAX && !self.has_paused(now) {
+        if self.failures >= FAILURES_MAX && !self.is_due(now) {
             return self.proven;
         }
         self.failures = self.failures.saturating_add(1);
@@ -110,8 +152,9 @@ impl Record {
         self.proven = Some(allowance.at_least(self.proven.unwrap_or_default()));
     }
 
-    fn has_paused(&self, now: Instant) -> bool {
-        self.tried_at.is_none_or(|at| now - at >= PAUSE)
+    /// Whether the whole allowance is granted, however many calls have failed with it.
+    fn is_due(&self, now: Instant) -> bool {
+        self.is_unrationed || self.tried_at.is_none_or(|at| now - at >= PAUSE)
     }
 }
 
@@ -139,6 +182,18 @@ mod tests {
         assert_eq!(record.grant(whole, later), Some(whole));
         assert!(!record.may_grant(later), "nobody waits for that call");
         assert_eq!(record.grant(whole, later), None);
+    }
+
+    #[test]
+    fn only_the_same_plugin_with_the_same_configuration_shares_its_setups() {
+        let shared = SharedSetups::default();
+        let first = shared.of("p@1", "{}");
+
+        let others = [("p@1", "{}"), ("p@2", "{}"), ("p@1", "[]")];
+        let are_same =
+            others.map(|(plugin, config)| Arc::ptr_eq(&first, &shared.of(plugin, config)));
+
+        assert_eq!(are_same, [true, false, false]);
     }
 
     #[test]

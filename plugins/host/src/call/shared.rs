@@ -8,6 +8,7 @@ use millrace_model::limit;
 
 use crate::call::audit_turns::AuditTurns;
 use crate::call::plan_budget::{NodePlanBudget, PlanBudget};
+use crate::call::setups::SharedSetups;
 use crate::call::side_lane::SideLane;
 use crate::compile::compiler::Compiler;
 use crate::compile::lookups::LoadedLookups;
@@ -36,6 +37,7 @@ pub(crate) struct Shared {
     pub(crate) side_lane: SideLane,
     pub(crate) audits: AuditTurns,
     pub(crate) start_turns: Turns,
+    pub(crate) setups: SharedSetups,
     /// The instances started so far.
     pub(crate) starts: AtomicU64,
     bindings: AtomicU64,
@@ -64,6 +66,7 @@ impl Shared {
             side_lane: SideLane::default(),
             audits: AuditTurns::default(),
             start_turns: Turns::new(usize::MAX, ACCOUNT_STARTS_MAX),
+            setups: SharedSetups::default(),
             starts: AtomicU64::new(0),
             bindings: AtomicU64::new(0),
         }

@@ -12,6 +12,7 @@ use millrace_model::router::PlanError;
 
 use crate::call::binding::{Binding, PluginResult, StateAt};
 use crate::call::meter::{Meter, Reading};
+use crate::call::setups::Setups;
 use crate::call::shared::Shared;
 use crate::observe::owner::Purpose;
 use crate::output::check::{self, Position};
@@ -40,7 +41,7 @@ pub(crate) async fn run(
         return run_stateless(&binding, request).await;
     };
 
-    binding.meter = Some(Meter::default());
+    measure(&mut binding);
     let state = StateAt::new(memory, request.accepted_at);
     Ok(TrialRun {
         outcomes: run_stateful(&binding, request, state).await?,
@@ -57,13 +58,17 @@ async fn run_stateless(together: &Binding, request: &TrialRequest) -> Result<Tri
     let verdicts = together.run(&events, at, &budget).await?;
 
     let mut single = together.silent_copy();
-    single.meter = Some(Meter::default());
+    measure(&mut single);
     let mut outcomes = Vec::with_capacity(verdicts.len());
     let mut first_calls = Vec::new();
     for (index, verdict) in verdicts.into_iter().enumerate().rev() {
         let event = events[index];
-        let answer = answer(event, verdict, &request.destinations);
         let alone = single.run(&[event], at, &budget).await?.swap_remove(0);
+        let verdict = match &verdict.result {
+            Err(failure) if failure.is_in_doubt() => alone.clone(),
+            _ => verdict,
+        };
+        let answer = answer(event, verdict, &request.destinations);
         let reading = last_call(&single);
         if alone.result.is_ok() && reading.is_some_and(|reading| reading.is_first) {
             first_calls.push(index);
@@ -128,6 +133,12 @@ async fn run_stateful(
         });
     }
     Ok(outcomes)
+}
+
+/// Lets a binding measure its calls, each of which can have the whole allowance for setup.
+fn measure(binding: &mut Binding) {
+    binding.meter = Some(Meter::default());
+    binding.setups = Arc::new(Setups::unrationed());
 }
 
 fn last_call(binding: &Binding) -> Option<Reading> {
@@ -242,5 +253,23 @@ fn output(output: Output) -> PluginOutput {
             Payload::Replaced(bytes) => Some(OutputData::new(&bytes)),
         },
         delay_ms: output.delay_ms,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_failure_of_a_limit_may_differ_in_its_detail() {
+        let rejected = |code, detail| failed(Failure::new(code, detail));
+        let agree = |code| is_same(&rejected(code, "in parse"), &rejected(code, "in spin"));
+
+        assert!(agree("plugin_timeout"));
+        assert!(!agree("bad_order"));
+        assert!(!is_same(
+            &rejected("plugin_timeout", ""),
+            &PluginAnswer::Keep(true)
+        ));
     }
 }

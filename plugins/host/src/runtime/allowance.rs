@@ -74,7 +74,10 @@ impl fmt::Display for Phase {
             Self::Startup => "startup",
             Self::Describe => "`describe`",
             Self::Configure => "`configure`",
-            Self::FirstCall => "the first call of a new instance, with its allowance for setup",
+            Self::FirstCall => {
+                "a call with one event (repeated as the first call of a new instance, with extra \
+                 time in case it needed setup)"
+            }
             Self::Call => "a call with events",
             Self::Migrate => "`migrate`",
         })

@@ -38,6 +38,9 @@ pub(crate) struct Failure {
     pub(crate) may_succeed: bool,
     /// Whether a call for several events failed, so that this event may not be at fault.
     pub(crate) is_shared: bool,
+    /// Whether a new instance timed out without the whole allowance for setup, so that this event
+    /// may not be at fault.
+    pub(crate) lacked_setup: bool,
     /// Whether the plugin itself reported it.
     pub(crate) is_reported: bool,
 }
@@ -79,13 +82,21 @@ impl Failure {
         !self.is_reported && is_limit(&self.code)
     }
 
-    /// Says why a new instance that timed out got no allowance for its setup.
+    /// Marks the timeout of a new instance that did not get the whole allowance for setup.
     pub(crate) fn without_setup(self) -> Self {
         let detail = format!(
-            "{}; it got no time for setup, since recent calls used all of that without ending",
+            "{}; recent endless calls have used up the time for setup, so a later attempt may pass",
             self.detail
         );
-        Self::new(&self.code, detail)
+        Self {
+            lacked_setup: true,
+            ..Self::new(&self.code, detail)
+        }
+    }
+
+    /// Whether other events may have caused it.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.is_shared || self.lacked_setup
     }
 
     /// The failure of a parked timer that is redriven to a version without timers.
@@ -127,6 +138,7 @@ impl Failure {
             detail,
             may_succeed: false,
             is_shared: false,
+            lacked_setup: false,
             is_reported: false,
         }
     }
@@ -164,6 +176,7 @@ impl Failure {
             detail: cut(&reason.detail, DETAIL_BYTES_MAX).to_owned(),
             may_succeed,
             is_shared: false,
+            lacked_setup: false,
             is_reported: true,
         }
     }

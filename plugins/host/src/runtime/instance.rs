@@ -281,10 +281,11 @@ impl Instance {
     pub(crate) fn prepare(&mut self, accepted_at: Timestamp, only: Option<&CloudEvent>) {
         let guest = self.store.data_mut();
         guest.set_now(accepted_at);
-        if let Some(event) = only {
-            let seed = [event.source.as_bytes(), &[0], event.id.as_bytes()].concat();
-            guest.random().seed(seed);
-        }
+        let Some(event) = only else {
+            return guest.random().unseed();
+        };
+        let seed = [event.source.as_bytes(), &[0], event.id.as_bytes()].concat();
+        guest.random().seed(seed);
     }
 
     /// Gives the plugin access to its state; `None` takes the access away.

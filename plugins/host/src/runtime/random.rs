@@ -31,6 +31,16 @@ impl Random {
         };
     }
 
+    /// Ends the numbers of an event, so that a later draw counts as belonging to none.
+    pub(crate) fn unseed(&mut self) {
+        if self.is_seeded {
+            *self = Self {
+                is_retained: self.is_retained,
+                ..Self::default()
+            };
+        }
+    }
+
     /// Whether the last call drew numbers that no event had seeded. Its result may then depend on
     /// earlier events, or on other events of the same call.
     pub(crate) fn is_loose(&self) -> bool {

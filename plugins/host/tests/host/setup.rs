@@ -19,19 +19,23 @@ pub(crate) fn tight() -> Limits {
         fuel_max: 100_000_000,
         run_time_max: Duration::from_secs(60),
         start_time_max: Duration::from_secs(60),
+        isolation_time_max: Duration::from_secs(600),
         instances_max: 32,
         ..Limits::default()
     }
 }
 
 async fn lazy(limits: Limits, config: Value) -> World {
+    lazy_with(limits, config, json!({})).await
+}
+
+/// A world whose subscription has these further settings.
+async fn lazy_with(limits: Limits, config: Value, mut subscription: Value) -> World {
     let mut world = World::with(limits);
     world.push("lazy", fixture("lazy")).await;
     world.queue("q");
-    let subscription = json!({
-        "plugin": {"name": "lazy", "version": "1", "config": config},
-        "to": {"destinations": {"good": {"queue": "q"}}},
-    });
+    subscription["plugin"] = json!({"name": "lazy", "version": "1", "config": config});
+    subscription["to"] = json!({"destinations": {"good": {"queue": "q"}}});
     world.subscribe("orders", "lazy", subscription);
     world
 }
@@ -61,6 +65,23 @@ async fn a_library_can_set_itself_up_at_any_event() {
 }
 
 #[tokio::test]
+async fn random_numbers_after_a_setup_still_derive_from_their_event() {
+    let mut draws = events(&["draw"; 32]);
+    for (at, event) in draws.iter_mut().enumerate() {
+        event.id = at.to_string();
+    }
+    let plain = lazy(tight(), json!({})).await;
+    let expected = deliveries(&plain.plan("orders", draws.clone()).await);
+    let world = lazy(tight(), json!({})).await;
+    world.plan("orders", events(&["setup"])).await;
+
+    let plans = world.plan("orders", draws).await;
+
+    assert_eq!(deliveries(&plans), expected);
+    assert!(expected.contains(&0) && expected.contains(&1));
+}
+
+#[tokio::test]
 async fn configure_has_the_allowance_for_setup() {
     let world = lazy(tight(), json!({"tables": "now"})).await;
 
@@ -77,6 +98,22 @@ async fn endless_loops_do_not_cost_other_events_their_setup() {
     let plans = world.plan("orders", events(&kinds)).await;
 
     assert_eq!(deliveries(&plans), [1, 0, 0, 0, 0, 1], "{plans:?}");
+}
+
+#[tokio::test]
+async fn an_event_that_lacked_the_allowance_for_setup_is_never_dropped() {
+    let world = lazy_with(tight(), json!({}), json!({"on_failure": "skip"})).await;
+
+    let plans = world
+        .plan("orders", events(&["loop", "loop", "setup"]))
+        .await;
+
+    let kept = |plan: &Plan| plan.parked.len() + plan.deliveries.len();
+    assert_eq!(
+        Vec::from_iter(plans.iter().map(kept)),
+        [0, 0, 1],
+        "{plans:?}"
+    );
 }
 
 #[tokio::test]
@@ -112,8 +149,9 @@ async fn the_error_of_a_limit_has_its_size_its_phase_and_the_functions() {
 
     assert_eq!(
         reason(&world, "loop").await,
-        "the plugin exceeded its instruction limit of 1100000000 during the first call of a new \
-         instance, with its allowance for setup, in spin, called by route"
+        "the plugin exceeded its instruction limit of 1100000000 during a call with one event \
+         (repeated as the first call of a new instance, with extra time in case it needed setup), \
+         in spin, called by route"
     );
 
     let overflow = reason(&world, "recurse").await;

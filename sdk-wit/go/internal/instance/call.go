@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"strings"
 
+	"millrace.invalid/sdk/log"
 	"millrace.invalid/sdk/plugin"
 )
 
@@ -32,11 +33,12 @@ func Call(code func() error) *plugin.Failure {
 	return failure
 }
 
-// guard turns a panic into an error with its message and place.
+// guard turns a panic into an error with its message and place, and logs that.
 func guard(code func() error) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("panic: %v%s", cause, places())
+			log.Errorf("%v", err)
 		}
 	}()
 	return code()

@@ -23,7 +23,7 @@ impl Transform for Phones {
     fn transform(&self, event: &Event<'_>) -> Result<Vec<Output>, Failure> {
         let text = event.attribute("subject").unwrap_or_default();
         let number = phonenumber::parse(None, text)
-            .map_err(|error| Failure::reject("bad_number", error.to_string()))?;
+            .map_err(|error| Failure::reject("bad_number", &error.to_string()))?;
 
         let country = number.country().id().map(|id| id.as_ref().to_owned());
         let data = json!({"country": country, "is_valid": number.is_valid()});

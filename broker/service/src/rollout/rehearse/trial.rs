@@ -26,7 +26,7 @@ use crate::messaging::plugin_state::StepMemory;
 use crate::{EventSelection, MemoryReservation, Principal, Rollout, ServiceError};
 
 /// How long a trial may take.
-const TRIAL_MAX: Duration = Duration::from_secs(10);
+const TRIAL_MAX: Duration = Duration::from_secs(30);
 
 /// The result of a plugin for one event of a trial.
 #[derive(Debug)]
@@ -117,7 +117,7 @@ impl Rollout<'_> {
             printout: Some(printout.clone()),
         };
         let tried = tokio::time::timeout(TRIAL_MAX, router.trial(request)).await;
-        let too_long = "the plugin took longer than 10 seconds: use fewer events";
+        let too_long = "the plugin took longer than 30 seconds: use fewer events";
         let tried =
             tried.map_err(|_| ServiceError::problem("/cases", "out_of_range", too_long))??;
         let results = tried.outcomes.into_iter().zip(events).zip(cases);

@@ -1,6 +1,7 @@
 //! Repeats a first call that ran out of time, with an allowance for the setup of libraries.
 
 use millrace_model::event::Event;
+use millrace_model::observe::plugin_log::Level;
 use millrace_model::time::Timestamp;
 use tokio::sync::SemaphorePermit;
 
@@ -57,10 +58,25 @@ impl Binding {
 
         // The instance becomes idle before the grant ends, so that the next waiter finds it.
         let used = instance.used();
+        let is_whole = grant.is_whole();
         if called.is_ok() {
             self.release(instance);
         }
         grant.end(used, called.as_ref().err());
-        Ok(called)
+
+        Ok(called.map_err(|failure| {
+            if failure.is_timeout() && !is_whole {
+                return failure.without_setup();
+            }
+            failure
+        }))
+    }
+
+    /// Logs the timeout of an event, which a plugin cannot do itself.
+    pub(super) fn log_timeout(&self, event: &Event, failure: &Failure) {
+        if failure.is_timeout() {
+            let line = (Level::Error, failure.detail.clone());
+            self.log.write(vec![line], 0, &[event]);
+        }
     }
 }

@@ -151,6 +151,7 @@ impl Binding {
             memory.begin(at);
             let called = self.call_seeded(&mut instance, event, at).await?;
             let had_setup = grant.is_some();
+            let had_whole_setup = grant.as_ref().is_some_and(Grant::is_whole);
             if let Some(grant) = grant.take() {
                 grant.end(instance.used(), called.as_ref().err());
             }
@@ -183,8 +184,11 @@ impl Binding {
                             instance.allow_setup(grant.extra);
                             continue;
                         }
+                    }
+                    if failure.is_timeout() && !had_whole_setup {
                         failure = failure.without_setup();
                     }
+                    self.log_timeout(event, &failure);
                     return Ok((PluginResult::of(Err(failure)), instance));
                 }
             }

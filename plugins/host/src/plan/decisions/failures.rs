@@ -82,7 +82,7 @@ impl Planner<'_> {
         };
         match on_failure {
             // An event that may be good is not dropped.
-            OnFailure::Skip if failure.is_shared => self.park(here, failure),
+            OnFailure::Skip if failure.is_in_doubt() => self.park(here, failure),
             OnFailure::Skip => {
                 let reason = format!("{}: {}", failure.code, failure.detail);
                 self.record(here, DecisionNote::of(Outcome::Dropped, Some(&reason)))
@@ -109,11 +109,12 @@ impl Planner<'_> {
         let note = DecisionNote::of(Outcome::Rejected, Some(&failure.detail));
         self.record(here, note)?;
 
+        let may_succeed = failure.may_succeed || failure.is_in_doubt();
         self.drafts[here.routed.index].reject(Rejection::ByPlugin {
             subscription: here.ready.subscription.name.to_string(),
             code: failure.code,
             detail: failure.detail,
-            may_succeed: failure.may_succeed || failure.is_shared,
+            may_succeed,
         });
         Ok(())
     }
