@@ -15,6 +15,7 @@ mod history;
 mod order;
 mod outputs;
 mod page;
+mod page_time;
 mod parts;
 mod position;
 mod range;

@@ -20,11 +20,11 @@ use super::difference::{Comparer, Difference};
 use super::effect::{Case, Effect, Left, Selector};
 use super::history::{Published, Role};
 use super::outputs::Input;
+use super::page_time::PageTime;
 use super::record::{self, Entry};
 use super::scope::Scope;
 use super::today::Today;
 use crate::limits::memory::truncate_to_response_limit;
-use crate::messaging::scan::SCAN_TIME;
 use crate::rollout::rehearse::rehearsal::reach::Reach;
 use crate::{Rollout, ServiceError};
 
@@ -216,14 +216,13 @@ impl<'r> TopicRedo<'r> {
         let places = records.iter().map(|record| record.event.payload).collect();
         let log = self.rollout.context.log();
         let texts = log.payloads(self.route.topic.group, places).await?;
-        let until = Instant::now() + SCAN_TIME;
+        let mut time = PageTime::new(Instant::now());
 
         let mut examined = Vec::new();
         let mut bytes = 0;
         for (record, text) in records.into_iter().zip(texts) {
-            if !examined.is_empty()
-                && (bytes >= limit::REQUEST_BYTES_MAX || Instant::now() >= until)
-            {
+            let is_over = time.is_over(Instant::now());
+            if !examined.is_empty() && (bytes >= limit::REQUEST_BYTES_MAX || is_over) {
                 *end = record.event.sequence;
                 break;
             }
