@@ -14,7 +14,7 @@ use millrace_model::rollout::change::Trace;
 use millrace_model::rollout::trial::{TrialRequest, TrialRun};
 use millrace_model::router::{
     Admitted, ConfigureError, Cost, Inspection, InvalidComponent, MigrateRequest, Migrated, Plan,
-    PlanError, PlanRequest, TopicRules,
+    PlanError, PlanRequest, PlanScope, TopicRules,
 };
 use millrace_model::{BoxFuture, Fault, Router, TopicId, limit};
 
@@ -22,6 +22,7 @@ use crate::admission;
 use crate::call::binding::Binding;
 use crate::call::inspect::{InspectError, inspect};
 use crate::call::instance_metrics::Instances;
+use crate::call::setups;
 use crate::call::shared::Shared;
 use crate::compile::compiler::{Compiler, digest};
 use crate::compile::components::Components;
@@ -207,11 +208,16 @@ impl LocalPlugins for Host {
 
 impl Router for Host {
     fn plan(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Plan>, PlanError>> {
-        Box::pin(async move {
+        let is_redrive = matches!(request.scope, PlanScope::Redrive(_));
+        let planning = async move {
             Planner::new(&self.shared, &self.routes, &request)
                 .plan()
                 .await
-        })
+        };
+        if is_redrive && !self.routes.is_isolated() {
+            return Box::pin(setups::in_redrive(planning));
+        }
+        Box::pin(planning)
     }
 
     fn admit(

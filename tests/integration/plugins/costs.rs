@@ -79,7 +79,7 @@ fn an_asynchronous_subscription_skips_no_event_that_lacked_the_allowance_for_set
     };
     let timeout = Duration::from_secs(120);
     let reason = awaited("a parked event", timeout, first_reason, Option::is_some);
-    assert_contains(&reason.unwrap(), "a later attempt may pass");
+    assert_contains(&reason.unwrap(), "it lacked the allowance for setup");
 }
 
 #[test]

@@ -146,7 +146,7 @@ pub struct SetupCost {
     /// The call of `configure`.
     pub configure: CallCost,
     /// The first call, in which libraries may set themselves up; measured with the last event that
-    /// passes. Absent for a stateful plugin, whose first event shows this cost.
+    /// gets a result. Absent for a stateful plugin, whose first event shows this cost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_call: Option<CallCost>,
 }

@@ -4,6 +4,7 @@
 //! call looks like an endless loop until it ends. So a plugin gets one extended call at a time, and
 //! only rarely once such calls have failed. It can always repeat a setup that has been seen to end.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Weak};
@@ -21,6 +22,29 @@ const FAILURES_MAX: u32 = 2;
 
 /// The pause between further calls with the whole allowance.
 const PAUSE: Duration = Duration::from_secs(10);
+
+tokio::task_local! {
+    /// The calls with the whole allowance that the running step of a redrive has left.
+    static REDRIVE_GRANTS: Cell<u32>;
+}
+
+/// Runs one step of a redrive. It has a ration of its own, or a parked loop would always take the
+/// allowance from the good events behind it.
+pub(crate) fn in_redrive<F: Future>(step: F) -> impl Future<Output = F::Output> {
+    REDRIVE_GRANTS.scope(Cell::new(FAILURES_MAX), step)
+}
+
+/// Marks a timeout without the whole allowance. A redrive leaves its event for the next step.
+pub(crate) fn lacking(failure: Failure) -> Failure {
+    Failure {
+        is_shared: REDRIVE_GRANTS.try_with(|_| ()).is_ok(),
+        ..failure.without_setup()
+    }
+}
+
+fn redrive_grants() -> u32 {
+    REDRIVE_GRANTS.try_with(Cell::get).unwrap_or(0)
+}
 
 /// The [`Setups`] that subscriptions share if they have the same plugin and configuration.
 #[derive(Default)]
@@ -90,7 +114,7 @@ impl Setups {
 
     /// Whether waiting for [`Self::grant`] can pay off.
     pub(crate) fn may_grant(&self) -> bool {
-        self.record.lock().may_grant(Instant::now())
+        redrive_grants() > 0 || self.record.lock().may_grant(Instant::now())
     }
 
     /// Waits for the extended call that is running, and grants the next one if it may be made.
@@ -102,7 +126,13 @@ impl Setups {
         let running = running.map_err(|_| PlanError::Overloaded)?;
 
         let whole = Allowance::of_setup(limits);
-        let extra = self.record.lock().grant(whole, Instant::now());
+        let extra = match redrive_grants().checked_sub(1) {
+            Some(left) => {
+                REDRIVE_GRANTS.with(|grants| grants.set(left));
+                Some(whole)
+            }
+            None => self.record.lock().grant(whole, Instant::now()),
+        };
         Ok(extra.map(|extra| Grant {
             extra,
             whole,

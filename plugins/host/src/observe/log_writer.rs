@@ -78,6 +78,11 @@ impl LogWriter {
         }
     }
 
+    /// Whether the plugin runs on live events, whose lines go to the logs.
+    pub(crate) fn is_live(&self) -> bool {
+        matches!(self.sink, Sink::Logs(_))
+    }
+
     /// Writes the lines of one call, of which `lost` more were cut off.
     pub(crate) fn write(&self, lines: Vec<(Level, String)>, lost: u32, events: &[&Event]) {
         match &self.sink {

@@ -70,7 +70,8 @@ async fn run_stateless(together: &Binding, request: &TrialRequest) -> Result<Tri
         };
         let answer = answer(event, verdict, &request.destinations);
         let reading = last_call(&single);
-        if alone.result.is_ok() && reading.is_some_and(|reading| reading.is_first) {
+        let has_returned = alone.result.as_ref().err().is_none_or(|it| it.is_reported);
+        if has_returned && reading.is_some_and(|reading| reading.is_first) {
             first_calls.push(index);
         }
 

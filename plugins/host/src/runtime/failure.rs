@@ -85,7 +85,7 @@ impl Failure {
     /// Marks the timeout of a new instance that did not get the whole allowance for setup.
     pub(crate) fn without_setup(self) -> Self {
         let detail = format!(
-            "{}; recent endless calls have used up the time for setup, so a later attempt may pass",
+            "{}; it lacked the allowance for setup, which recent endless calls have used up",
             self.detail
         );
         Self {

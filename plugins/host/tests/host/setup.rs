@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::Router;
-use millrace_model::router::Plan;
+use millrace_model::router::{Plan, PlanScope, Rejection};
 use millrace_plugin_host::Limits;
 use serde_json::{Value, json};
 
-use crate::support::{World, events, fixture};
+use crate::support::{World, events, fixture, name};
 
 const LABELS: &str = "{plugin=\"lazy@1\",topic=\"orders\",subscription=\"lazy\"}";
 const STARTS: &str = "millrace_plugin_instance_starts_total";
@@ -114,6 +114,26 @@ async fn an_event_that_lacked_the_allowance_for_setup_is_never_dropped() {
         [0, 0, 1],
         "{plans:?}"
     );
+}
+
+#[tokio::test]
+async fn a_redrive_reaches_the_good_events_behind_endless_loops() {
+    let world = lazy(tight(), json!({})).await;
+    world.plan("orders", events(&["loop", "loop"])).await;
+    let redrive = async |kinds: &[&str]| {
+        let mut request = world.request("orders", events(kinds));
+        let subscription = Arc::clone(&request.route.subscriptions[&name("lazy")]);
+        request.scope = PlanScope::Redrive(subscription);
+        world.host.plan(request).await.unwrap()
+    };
+
+    let first_step = redrive(&["loop", "loop", "loop", "loop"]).await;
+    let next_step = redrive(&["loop", "setup"]).await;
+
+    assert!(first_step[..2].iter().all(|plan| plan.parked.len() == 1));
+    let is_left = |plan: &Plan| plan.rejection == Some(Rejection::PlansTooLarge);
+    assert!(first_step[2..].iter().any(is_left), "{first_step:?}");
+    assert_eq!(deliveries(&next_step), [0, 1], "{next_step:?}");
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use millrace_model::time::Timestamp;
 use tokio::sync::SemaphorePermit;
 
 use super::{Binding, NotReady, PluginResult};
+use crate::call::setups;
 use crate::runtime::failure::Failure;
 
 /// The verdict of one event, or the failure of its call.
@@ -22,7 +23,7 @@ impl Binding {
         failure: Failure,
     ) -> Result<Called, NotReady> {
         if !self.setups.may_grant() {
-            return Ok(Err(failure.without_setup()));
+            return Ok(Err(setups::lacking(failure)));
         }
 
         *turn = None;
@@ -39,7 +40,7 @@ impl Binding {
     ) -> Result<Called, NotReady> {
         let grant = self.setups.grant(&self.shared.sandbox.limits).await;
         let Some(grant) = grant.map_err(NotReady::Now)? else {
-            return Ok(Err(failure.without_setup()));
+            return Ok(Err(setups::lacking(failure)));
         };
 
         // Another run may have set an instance up meanwhile.
@@ -66,7 +67,7 @@ impl Binding {
 
         Ok(called.map_err(|failure| {
             if failure.is_timeout() && !is_whole {
-                return failure.without_setup();
+                return setups::lacking(failure);
             }
             failure
         }))
@@ -74,7 +75,7 @@ impl Binding {
 
     /// Logs the timeout of an event, which a plugin cannot do itself.
     pub(super) fn log_timeout(&self, event: &Event, failure: &Failure) {
-        if failure.is_timeout() {
+        if failure.is_timeout() && self.log.is_live() {
             let line = (Level::Error, failure.detail.clone());
             self.log.write(vec![line], 0, &[event]);
         }

@@ -14,7 +14,7 @@ use millrace_model::time::Timestamp;
 
 use super::{Binding, NotReady, PluginResult, kept};
 use crate::call::plan_budget::PlanBudget;
-use crate::call::setups::Grant;
+use crate::call::setups::{self, Grant};
 use crate::runtime::allowance::Allowance;
 use crate::runtime::configured::Configured;
 use crate::runtime::failure::{CallError, Failure};
@@ -186,7 +186,7 @@ impl Binding {
                         }
                     }
                     if failure.is_timeout() && !had_whole_setup {
-                        failure = failure.without_setup();
+                        failure = setups::lacking(failure);
                     }
                     self.log_timeout(event, &failure);
                     return Ok((PluginResult::of(Err(failure)), instance));
