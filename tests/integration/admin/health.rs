@@ -28,6 +28,9 @@ fn cluster_with_events() -> Cluster {
 
 /// Damages one event in a folder of each node, and restarts them all. Returns the damaged files.
 fn damage(cluster: &mut Cluster, folder: &str, texts: [&str; 3]) -> Vec<PathBuf> {
+    // A snapshot for a node that is behind would replace its damage before any repair.
+    cluster.wait_until_level();
+
     let mut files = Vec::new();
     for (node, text) in (1..=3).zip(texts) {
         let broker = cluster.node(node);
