@@ -59,6 +59,11 @@ impl<'b> Batching<'b> {
         fitting.count().max(1)
     }
 
+    /// Whether events are still tried alone, which ends after many failures in a row.
+    pub(crate) fn isolates(&self) -> bool {
+        self.isolation.goes_on()
+    }
+
     /// Records a successful call of `count` events, with its time and fuel.
     pub(crate) fn succeeded(&mut self, count: usize, time: Duration, fuel: u64) {
         let limits = self.limits;

@@ -242,7 +242,8 @@ impl Binding {
         while verdicts.len() < events.len() {
             let rest = &events[verdicts.len()..];
             let was_fresh = instance.is_fresh();
-            let count = if self.is_impure() || (was_fresh && self.setups.proven().is_some()) {
+            let expects_setup = was_fresh && batching.isolates() && self.setups.proven().is_some();
+            let count = if self.is_impure() || expects_setup {
                 1
             } else {
                 batching.count(rest, instance.wants_body())

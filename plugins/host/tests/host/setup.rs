@@ -101,6 +101,17 @@ async fn endless_loops_do_not_cost_other_events_their_setup() {
 }
 
 #[tokio::test]
+async fn the_work_on_failures_is_bounded_after_a_setup_too() {
+    let world = lazy(tight(), json!({})).await;
+    world.plan("orders", events(&["setup"])).await;
+
+    let plans = world.plan("orders", events(&["recurse"; 600])).await;
+
+    let detail = &plans[599].parked[0].detail;
+    assert!(detail.starts_with("not retried individually"), "{detail}");
+}
+
+#[tokio::test]
 async fn an_event_that_lacked_the_allowance_for_setup_is_never_dropped() {
     let world = lazy_with(tight(), json!({}), json!({"on_failure": "skip"})).await;
 
