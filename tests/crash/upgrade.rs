@@ -119,7 +119,7 @@ fn says_so(cluster: &Cluster) {
     let nodes = status(cluster, 1)["nodes"].clone();
     let one = |node| {
         json!({"node": node, "format_version_min": FIRST, "format_version_max": NEWEST,
-            "address": cluster.member(node).split_once('=').unwrap().1})
+            "address": cluster.member(node).split_once('=').unwrap().1, "up": true})
     };
     assert_eq!(nodes, json!([one(1), one(2), one(3)]));
     let said = cluster.command(1, &["status", "--output", "json"]).stdout;
