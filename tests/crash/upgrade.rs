@@ -116,7 +116,12 @@ fn versions(cluster: &Cluster) -> Vec<u64> {
 
 /// Checks that the status lists the formats of every node, and that the command shows the new one.
 fn says_so(cluster: &Cluster) {
-    let nodes = status(cluster, 1)["nodes"].clone();
+    // The node that restarted last counts as up only after its next health poll.
+    let nodes = cluster.wait("all nodes to be up", |cluster| {
+        let nodes = status(cluster, 1)["nodes"].take();
+        let are_up = nodes.as_array()?.iter().all(|node| node["up"] == true);
+        are_up.then_some(nodes)
+    });
     let one = |node| {
         json!({"node": node, "format_version_min": FIRST, "format_version_max": NEWEST,
             "address": cluster.member(node).split_once('=').unwrap().1, "up": true})
