@@ -117,7 +117,9 @@ fn table() -> Vec<Route> {
         get("/v1/plugins/{plugin}", "get_plugin", plugin::show).returns::<PluginView<'_>>(200).errors(READ),
         get("/v1/plugins/{plugin}/versions/{version}", "get_plugin_version", plugin::show_version).query(plugin::SHOW).returns::<VersionView<'_>>(200).or_returns_component().errors(READ_ERRORS),
         get("/v1/plugins/{plugin}/versions/{version}/logs", "get_plugin_logs", plugin_log::read).always_admitted().query(plugin_log::READ).returns::<LogAnswer<'_>>(200).errors(READ),
-        get("/v1/plugins/{plugin}/logs", "get_all_plugin_logs", plugin_log::read_all).always_admitted().query(plugin_log::READ).returns::<LogAnswer<'_>>(200).errors(READ),
+        get("/v1/plugins/{plugin}/logs", "get_all_plugin_logs", plugin_log::read_all)
+            .always_admitted().query(plugin_log::READ)
+            .returns::<LogAnswer<'_>>(200).errors(READ),
         post("/v1/plugins/{plugin}/versions/{version}/try", "try_plugin", trial::run).takes::<Trial>(true).returns::<TrialAnswer<'_>>(200).errors(WRITE_ERRORS),
         put("/v1/plugins/{plugin}/versions/{version}", "put_plugin_version", plugin::put_version).takes_component().returns::<StoredView<'_>>(200).returns::<StoredView<'_>>(201).errors(CHANGE),
         delete("/v1/plugins/{plugin}/versions/{version}", "delete_plugin_version", plugin::delete).returns_nothing(204).errors(DELETE),

@@ -18,7 +18,7 @@ use super::tool;
 /// The first version of Go that can export functions from WebAssembly.
 const MINOR_VERSION_MIN: u32 = 24;
 
-/// What to do about a missing or old Go.
+/// The hint shown when Go is missing or too old.
 pub(crate) const REMEDY: &str = "install Go 1.24 or newer from https://go.dev/dl/";
 
 /// The same sources give the same bytes in any folder and commit, so a rebuild is no change.

@@ -17,7 +17,7 @@ use crate::output::{self, Output, log_line};
 /// The pause between polls while a node does not respond.
 const MISSING_PAUSE: Duration = Duration::from_secs(1);
 
-/// The errors of a broker that has logs only by version.
+/// The error codes of older brokers, which require a version to read a log.
 const OLDER_BROKER: [&str; 2] = ["upgrade_first", "not_found"];
 
 const BY_VERSION: &str = "Give NAME@VERSION; `millrace plugin show NAME` lists the versions.";

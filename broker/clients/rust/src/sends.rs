@@ -19,7 +19,7 @@ struct State {
 
 #[derive(Debug, Default)]
 struct Marks {
-    /// Whether the application has awaited the send or read its result.
+    /// True once the application has awaited the send or read its result.
     is_seen: AtomicBool,
     /// Whether the send no longer counts as unfinished.
     has_ended: AtomicBool,

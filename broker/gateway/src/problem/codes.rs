@@ -283,7 +283,8 @@ pub const CODES: &[Code] = &[
     code(422, "invalid_address", "The address of a node is not `HOST:PORT`.")
         .fix("Use the node's peer address, as in `four:7441`."),
     code(422, "invalid_component", "The uploaded bytes are not a plugin that the broker can run.")
-        .fix("`errors` lists the problems. `millrace plugin build` compiles a plugin to a valid component."),
+        .fix("`errors` lists the problems. `millrace plugin build` compiles a plugin to a \
+            valid component."),
     code(422, "invalid_filter", "A subscription filter has invalid syntax.")
         .fix("`pointer` gives the position in the filter, and `detail` what is allowed there."),
     code(422, "invalid_lookup", "The uploaded lines are not a lookup.")
@@ -397,8 +398,10 @@ pub const REASONS: &[Code] = &[
         .fix("Make the plugin return fewer or smaller events."),
     code(0, "plugin_refuses_configuration", "The plugin no longer accepts its configuration.")
         .fix("Change the configuration of the subscription, and redrive the event."),
-    code(0, "plugin_timeout", "The plugin exceeded its limit on time or instructions. The detail gives the limit, the phase and the functions that were running.")
-        .fix("`millrace plugin try` shows what each event and the setup cost. Make the plugin faster, and redrive the event."),
+    code(0, "plugin_timeout", "The plugin exceeded its limit on time or instructions. \
+            The detail gives the limit, the phase and the functions that were running.")
+        .fix("`millrace plugin try` shows what each event and the setup cost. \
+            Make the plugin faster, and redrive the event."),
     code(0, "plugin_trap", "The plugin crashed.")
         .fix("`millrace plugin logs NAME@VERSION` shows the plugin's log. Fix the plugin, and redrive the event."),
     code(0, "queue_gone", "The queue of an SNS-style subscription does not exist.")

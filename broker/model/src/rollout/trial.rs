@@ -108,7 +108,7 @@ pub struct TrialOutcome {
     /// The result when the event was passed alone, if different. The plugin is then unusable, since
     /// the broker batches events as they arrive.
     pub alone: Option<PluginAnswer>,
-    /// What the event costs in a call of its own; `None` if the plugin did not get it.
+    /// Resource usage when the event runs alone. `None` if the plugin was not called.
     pub cost: Option<CallCost>,
 }
 
@@ -117,11 +117,11 @@ pub struct TrialOutcome {
 pub struct TrialRun {
     /// One for each event, in order.
     pub outcomes: Vec<TrialOutcome>,
-    /// What a new instance costs; `None` if none could start.
+    /// Resource usage of the setup. `None` if no instance started.
     pub setup: Option<SetupCost>,
 }
 
-/// What one call of a plugin used, beside its limits.
+/// The resource usage and limits of one plugin call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct CallCost {
     /// WebAssembly instructions.
@@ -138,7 +138,7 @@ pub struct CallCost {
     pub memory_bytes_max: u64,
 }
 
-/// What each phase of a new instance's setup costs.
+/// The resource usage of each setup phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct SetupCost {
     /// Starting the component.

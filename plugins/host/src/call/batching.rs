@@ -59,7 +59,7 @@ impl<'b> Batching<'b> {
         fitting.count().max(1)
     }
 
-    /// Whether events are still tried alone, which ends after many failures in a row.
+    /// Returns false once too many consecutive failures have stopped batch splitting.
     pub(crate) fn isolates(&self) -> bool {
         self.isolation.goes_on()
     }

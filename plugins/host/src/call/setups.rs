@@ -17,14 +17,14 @@ use crate::limits::Limits;
 use crate::runtime::allowance::Allowance;
 use crate::runtime::failure::Failure;
 
-/// The extended calls in a row that may exceed their limits, before the next one has to wait.
+/// The number of consecutive failures after which the full allowance is rate-limited.
 const FAILURES_MAX: u32 = 2;
 
 /// The pause between further calls with the whole allowance.
 const PAUSE: Duration = Duration::from_secs(10);
 
 tokio::task_local! {
-    /// The calls with the whole allowance that the running step of a redrive has left.
+    /// The number of full allowances left for the current redrive step.
     static REDRIVE_GRANTS: Cell<u32>;
 }
 
@@ -64,7 +64,7 @@ pub(crate) struct Setups {
 struct Record {
     /// Whether every call gets the whole allowance.
     is_unrationed: bool,
-    /// The calls with the whole allowance since one has ended by itself. A running one counts.
+    /// Consecutive failed calls with the full allowance, including one that is still running.
     failures: u32,
     /// When the last of them began.
     tried_at: Option<Instant>,
@@ -74,7 +74,7 @@ struct Record {
 
 /// The right to make one extended call.
 pub(crate) struct Grant<'s> {
-    /// What the call gets on top of its own allowance.
+    /// Time and fuel added to the call's normal limits.
     pub(crate) extra: Allowance,
     whole: Allowance,
     record: &'s Mutex<Record>,
@@ -100,19 +100,19 @@ impl SharedSetups {
 }
 
 impl Setups {
-    /// For a test run, whose results must not depend on its other cases.
+    /// Grants the full allowance to every call, so that test cases do not affect each other.
     pub(crate) fn unrationed() -> Self {
         let setups = Self::default();
         setups.record.lock().is_unrationed = true;
         setups
     }
 
-    /// An allowance that has sufficed for the setup, if a first call has ever needed one.
+    /// Returns twice the cost of the slowest completed setup, or `None` if there was none.
     pub(crate) fn proven(&self) -> Option<Allowance> {
         self.record.lock().proven
     }
 
-    /// Whether waiting for [`Self::grant`] can pay off.
+    /// Returns false if [`Self::grant`] would certainly refuse, so callers need not wait.
     pub(crate) fn may_grant(&self) -> bool {
         redrive_grants() > 0 || self.record.lock().may_grant(Instant::now())
     }
@@ -143,12 +143,12 @@ impl Setups {
 }
 
 impl Grant<'_> {
-    /// Whether a timeout with this grant shows that the event is at fault.
+    /// Returns true for the full allowance. Only then is a timeout blamed on the event.
     pub(crate) fn is_whole(&self) -> bool {
         self.extra == self.whole
     }
 
-    /// Ends a grant that was not needed, since an instance that is set up has run the event.
+    /// Releases the grant unused, because an initialized instance has handled the event.
     pub(crate) fn return_unused(self) {
         self.record.lock().failures = 0;
     }
@@ -182,7 +182,7 @@ impl Record {
         self.proven = Some(allowance.at_least(self.proven.unwrap_or_default()));
     }
 
-    /// Whether the whole allowance is granted, however many calls have failed with it.
+    /// Returns true if the rate limit permits another full allowance.
     fn is_due(&self, now: Instant) -> bool {
         self.is_unrationed || self.tried_at.is_none_or(|at| now - at >= PAUSE)
     }

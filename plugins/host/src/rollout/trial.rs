@@ -146,7 +146,7 @@ fn last_call(binding: &Binding) -> Option<Reading> {
     binding.meter.as_ref()?.take()
 }
 
-/// Gives a first call the limits that it can reach. It is extended only if it needs that.
+/// Adds the setup allowance to a first call's limits, unless they already include it.
 fn with_setup_limits(cost: CallCost, setup: &SetupCost) -> CallCost {
     let extra = setup.configure;
     if cost.fuel_max > extra.fuel_max {
@@ -159,7 +159,7 @@ fn with_setup_limits(cost: CallCost, setup: &SetupCost) -> CallCost {
     }
 }
 
-/// Whether two results agree. Where a limit stops a call differs from run to run.
+/// Compares two results. Limit errors are compared by code, since their backtraces vary.
 fn is_same(one: &PluginAnswer, other: &PluginAnswer) -> bool {
     match (one, other) {
         (PluginAnswer::Reject(one), PluginAnswer::Reject(other)) if is_limit(&one.code) => {

@@ -14,7 +14,7 @@ pub(crate) struct Allowance {
     pub(crate) fuel: u64,
 }
 
-/// What a plugin does in a call.
+/// The kind of call, as named in limit errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Startup,
@@ -27,7 +27,7 @@ pub(crate) enum Phase {
 }
 
 impl Allowance {
-    /// What a call with events may use, if its largest event counts as `units`.
+    /// Returns the limits of a call with events, multiplied by `units`.
     pub(crate) fn of_call(limits: &Limits, units: u32) -> Self {
         Self {
             time: limits.run_time_max * units,
@@ -35,7 +35,7 @@ impl Allowance {
         }
     }
 
-    /// What each phase of the setup may use.
+    /// Returns the limits of each setup phase.
     pub(crate) fn of_setup(limits: &Limits) -> Self {
         let calls = PLUGIN_SETUP_FUEL_MAX / PLUGIN_CALL_FUEL_MAX;
         Self {

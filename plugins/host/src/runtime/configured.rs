@@ -88,7 +88,7 @@ impl Configured {
         }
     }
 
-    /// What the last call used, beside its limits.
+    /// Returns the resource usage and limits of the last call.
     pub(crate) fn cost(&self) -> CallCost {
         self.instance.cost()
     }
@@ -98,7 +98,7 @@ impl Configured {
         self.instance.stop_timing();
     }
 
-    /// Gives the next call this allowance on top of its own.
+    /// Adds `extra` to the limits of the next call.
     pub(crate) fn allow_setup(&mut self, extra: Allowance) {
         self.instance.allow_setup(extra);
     }
@@ -148,7 +148,7 @@ impl Configured {
         self.instance.batches()
     }
 
-    /// The bytes by which its linear memory has grown since it first became idle.
+    /// Returns the growth of linear memory since the instance was first idle, in bytes.
     pub(crate) fn growth_bytes(&self) -> usize {
         self.instance.growth_bytes()
     }

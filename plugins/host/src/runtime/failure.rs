@@ -77,7 +77,7 @@ impl Failure {
         !self.is_reported && self.code == OUT_OF_MEMORY
     }
 
-    /// Whether the call might never have ended without its limits.
+    /// Returns true if the host stopped the call at its time, fuel or memory limit.
     pub(crate) fn is_unending(&self) -> bool {
         !self.is_reported && is_limit(&self.code)
     }
@@ -94,7 +94,7 @@ impl Failure {
         }
     }
 
-    /// Whether other events may have caused it.
+    /// Returns true if other events may have caused this failure.
     pub(crate) fn is_in_doubt(&self) -> bool {
         self.is_shared || self.lacked_setup
     }
@@ -182,7 +182,7 @@ impl Failure {
     }
 }
 
-/// Whether a failure with this code comes from the limit on time, fuel or memory.
+/// Returns true for the error codes of the time, fuel and memory limits.
 pub(crate) fn is_limit(code: &str) -> bool {
     [TIMEOUT, OUT_OF_MEMORY].contains(&code)
 }

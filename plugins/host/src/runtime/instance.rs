@@ -109,9 +109,9 @@ pub(crate) struct Instance {
     batches: u32,
     /// The factor by which the last call's time and fuel limits were multiplied.
     units: u32,
-    /// What the last call was allowed to use.
+    /// The time and fuel limits of the last call.
     allowance: Allowance,
-    /// What the next call with events gets on top, for the setup of libraries.
+    /// Extra time and fuel for the next call, so that libraries can initialize.
     setup: Option<Allowance>,
     footprint: Footprint,
     stopwatch: Stopwatch,
@@ -303,7 +303,7 @@ impl Instance {
         self.store.data_mut().begin_slowly(place);
     }
 
-    /// Gives the next call this allowance on top of its own.
+    /// Adds `extra` to the limits of the next call.
     pub(crate) fn allow_setup(&mut self, extra: Allowance) {
         self.setup = Some(extra);
     }
@@ -313,7 +313,7 @@ impl Instance {
         self.stopwatch.is_on = false;
     }
 
-    /// What the last call used, beside its limits.
+    /// Returns the resource usage and limits of the last call.
     pub(crate) fn cost(&self) -> CallCost {
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         CallCost {
@@ -376,7 +376,7 @@ impl Instance {
         self.batches
     }
 
-    /// The bytes by which its linear memory has grown since it first became idle.
+    /// Returns the growth of linear memory since the instance was first idle, in bytes.
     pub(crate) fn growth_bytes(&self) -> usize {
         self.settled_bytes
             .map_or(0, |settled| self.memory_bytes() - settled)

@@ -31,7 +31,7 @@ impl Random {
         };
     }
 
-    /// Ends the numbers of an event, so that a later draw counts as belonging to none.
+    /// Clears the event's seed, so that later draws are detected as unseeded.
     pub(crate) fn unseed(&mut self) {
         if self.is_seeded {
             *self = Self {

@@ -13,7 +13,7 @@ use crate::support::{World, events, fixture, name};
 const LABELS: &str = "{plugin=\"lazy@1\",topic=\"orders\",subscription=\"lazy\"}";
 const STARTS: &str = "millrace_plugin_instance_starts_total";
 
-/// Only fuel ends a call, and the plugin's tables take more than that of two calls.
+/// Limits under which only fuel ends a call. The plugin's setup needs over twice a call's fuel.
 pub(crate) fn tight() -> Limits {
     Limits {
         fuel_max: 100_000_000,

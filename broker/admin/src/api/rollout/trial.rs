@@ -21,7 +21,7 @@ pub(crate) struct TrialAnswer<'a> {
     failed: usize,
     /// Each event, in order.
     results: Vec<TrialResultView<'a>>,
-    /// What a new instance costs; absent if none could start.
+    /// Resource usage of the setup. Absent if no instance started.
     #[serde(skip_serializing_if = "Option::is_none")]
     setup: Option<SetupCost>,
     /// What the plugin has printed.
@@ -46,7 +46,7 @@ pub(crate) struct TrialResultView<'a> {
     alone: Option<&'a PluginAnswer>,
     /// WebAssembly instructions that the plugin used for the event.
     fuel: u64,
-    /// What the event costs in a call of its own; absent if the plugin did not get it.
+    /// Resource usage when the event runs alone. Absent if the plugin was not called.
     #[serde(skip_serializing_if = "Option::is_none")]
     cost: Option<CallCost>,
     /// Whether the result is as expected; absent if the case has no expectation.

@@ -43,7 +43,7 @@ use crate::failure::{self, Problem};
 use crate::input::stages;
 use state::BrokerState;
 
-/// Why a plugin is refused as impure, without the results that show it.
+/// The error message for an impure plugin. It omits the results, which may contain event data.
 const IMPURE: &str = "the plugin keeps state between events, such as a counter or a generator of \
     ids: `millrace plugin try NAME@VERSION --topic TOPIC` shows the events and both results";
 

@@ -46,7 +46,7 @@ pub struct TrialResult {
 pub struct TrialReport {
     /// One for each event, in order.
     pub results: Vec<TrialResult>,
-    /// What a new instance costs, if one could start.
+    /// Resource usage of the setup. `None` if no instance started.
     pub setup: Option<SetupCost>,
     /// What the plugin has printed in the first pass.
     pub printed: Printed,
