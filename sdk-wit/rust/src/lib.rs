@@ -48,6 +48,7 @@
 //! Every plugin can read the tables and use the secret keys of [`lookups`].
 
 mod admission;
+mod allocator;
 pub mod bindings;
 mod change;
 mod description;
@@ -71,6 +72,7 @@ mod transform;
 mod wishes;
 
 pub use admission::Admission;
+pub use allocator::Allocator;
 pub use bindings::filter::millrace::plugin::types::{
     AttributeEdit, Change, Description, Destination, Failure, Output, Payload, Problem, Reason,
     Refusal, Wishes,
