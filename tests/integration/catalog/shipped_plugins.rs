@@ -55,7 +55,7 @@ fn components() -> Vec<(String, String, Vec<u8>)> {
     });
     let components = files.filter_map(|path| {
         let file = path.file_name()?.to_str()?.strip_suffix(".wasm")?;
-        let newest = if file == "jq" { "1.2.0" } else { "1.0.0" };
+        let newest = if file == "jq" { "1.3.0" } else { "1.0.0" };
         let (name, version) = file.split_once('@').unwrap_or((file, newest));
         Some((
             name.to_owned(),

@@ -31,7 +31,8 @@ static COMPONENTS: &[(&str, &[u8])] = &components!(
     "field-redactor@1.0.0" in "dist" as "field-redactor",
     "jq@1.0.0" in "released" as "jq@1.0.0",
     "jq@1.1.0" in "released" as "jq@1.1.0",
-    "jq@1.2.0" in "dist" as "jq",
+    "jq@1.2.0" in "released" as "jq@1.2.0",
+    "jq@1.3.0" in "dist" as "jq",
     "window@1.0.0" in "dist" as "window",
 );
 

@@ -26,6 +26,21 @@ pub(crate) enum Directive {
     DelayMs(u64),
 }
 
+impl Directive {
+    /// Changes `output`, and overrides the earlier directives of the same kind.
+    pub(crate) fn apply(&self, output: &mut Output) {
+        match self {
+            Self::To(names) => output.to = names.clone(),
+            Self::Edit(edit) => {
+                output.attributes.retain(|older| older.name != edit.name);
+                output.attributes.push(edit.clone());
+            }
+            Self::Bytes(bytes) => output.payload = Payload::Replaced(bytes.clone()),
+            Self::DelayMs(ms) => output.delay_ms = Some(*ms),
+        }
+    }
+}
+
 /// All that functions can access while the expression runs on one event.
 pub(crate) struct Context<'a> {
     pub(crate) lut: &'a Lut<Types>,
@@ -79,15 +94,7 @@ impl Context<'_> {
     pub(crate) fn directed_output(&self) -> Output {
         let mut output = Output::same();
         for directive in self.directives.borrow().iter() {
-            match &**directive {
-                Directive::To(names) => output.to.clone_from(names),
-                Directive::Edit(edit) => {
-                    output.attributes.retain(|older| older.name != edit.name);
-                    output.attributes.push(edit.clone());
-                }
-                Directive::Bytes(bytes) => output.payload = Payload::Replaced(bytes.clone()),
-                Directive::DelayMs(ms) => output.delay_ms = Some(*ms),
-            }
+            directive.apply(&mut output);
         }
         output
     }

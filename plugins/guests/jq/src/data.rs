@@ -21,6 +21,15 @@ enum Form {
     Binary,
 }
 
+/// How much of an input object an expression needs as values.
+pub(crate) enum Needs {
+    Everything,
+    /// Only these members, since it does not change the input.
+    Members(Vec<Text>),
+    /// These members, and the text of the others to write them back.
+    MembersToEdit(Vec<Text>),
+}
+
 /// An event's data as a value.
 pub(crate) struct Input<'a> {
     pub(crate) value: Value,
@@ -29,31 +38,27 @@ pub(crate) struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    /// Reads the data. Without a media type, it is JSON if it parses. If `keys` are given, an
-    /// object keeps only those.
-    pub(crate) fn read(event: &Event<'a>, keys: Option<&[Text]>) -> Result<Self, Failure> {
-        let media_type = event.attribute(MEDIA_TYPE);
+    /// Reads the data. Without a media type, it is JSON if it parses.
+    pub(crate) fn read(event: &Event<'a>, needs: &Needs) -> Result<Self, Failure> {
+        // It is the first of the wishes.
+        let media_type = event.attribute_at(0);
         let declares_json = media_type.map(is_json);
         let body = event.body();
-        let text = body.and_then(|body| str::from_utf8(body).ok());
-        let json = text.filter(|_| declares_json != Some(false));
-        let parsed = json.and_then(|json| {
-            let members = keys.and_then(|keys| Value::parse_members(json, keys));
-            members.or_else(|| Some((Value::parse(json)?, false)))
-        });
-        let (value, form) = match (parsed, text, body) {
-            (Some((value, true)), ..) => (value, Form::Partial),
-            (Some((value, false)), ..) => (value, Form::Json),
-            (.., None) => (Value::Null, Form::None),
+        let json = body.filter(|_| declares_json != Some(false));
+        let (value, form) = match (json.and_then(|json| parse(json, needs)), body) {
+            (Some(parsed), _) => parsed,
+            (_, None) => (Value::Null, Form::None),
             _ if declares_json == Some(true) => {
                 let detail = "the data has a JSON media type, but is not valid JSON";
                 return Err(Failure::reject("invalid_data", detail));
             }
-            (_, Some(text), _) => (text.into(), Form::Text),
-            (.., Some(body)) => (
-                String::from_utf8_lossy(body).into_owned().into(),
-                Form::Binary,
-            ),
+            (_, Some(body)) => match str::from_utf8(body) {
+                Ok(text) => (text.into(), Form::Text),
+                Err(_) => (
+                    String::from_utf8_lossy(body).into_owned().into(),
+                    Form::Binary,
+                ),
+            },
         };
         Ok(Self {
             value,
@@ -91,7 +96,7 @@ impl<'a> Input<'a> {
         };
         let keeps_form = match self.form {
             Form::None => true,
-            Form::Partial => false,
+            Form::Partial => value.is_same_object(&self.value),
             Form::Json => raw.is_none(),
             Form::Text | Form::Binary => declares_json != Some(true),
         };
@@ -118,6 +123,29 @@ impl<'a> Input<'a> {
         output.payload = Payload::Replaced(data.map_err(overflow)?.into_bytes());
         Ok(output)
     }
+}
+
+fn parse(json: &[u8], needs: &Needs) -> Option<(Value, Form)> {
+    let json = json.trim_ascii();
+    let is_object = json.starts_with(b"{");
+    if is_object && let Needs::Members(keys) = needs {
+        let (object, has_others) = Value::parse_members(json, keys)?;
+        return Some((
+            object,
+            if has_others {
+                Form::Partial
+            } else {
+                Form::Json
+            },
+        ));
+    }
+
+    let json = Text::from(str::from_utf8(json).ok()?);
+    let value = match needs {
+        Needs::MembersToEdit(keys) if is_object => Value::parse_with_runs(&json, keys),
+        _ => Value::parse_trimmed(json),
+    };
+    Some((value?, Form::Json))
 }
 
 fn media_type_edit(output: &Output) -> Option<&AttributeEdit> {

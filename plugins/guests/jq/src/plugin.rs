@@ -2,24 +2,16 @@
 
 use std::cell::{Cell, RefCell};
 
-use jaq_core::{Ctx, Exn};
-use millrace_plugin::{Description, Event, Failure, Output, Payload, Problem, Transform, Wishes};
+use jaq_core::{Ctx, Exn, Filter};
+use millrace_plugin::{Description, Event, Failure, Output, Problem, Transform, Wishes};
 use serde::Deserialize;
 
 use crate::context::{Context, Types};
 use crate::data::Input;
-use crate::program::Program;
-use crate::projection::Projection;
+use crate::direct::Direct;
+use crate::outputs::{Outputs, Rejection};
+use crate::program::{Evaluator, Program};
 use crate::value::{Error, Value};
-
-/// Most outputs for one event. This stops an endless generator long before the host's time limit.
-const OUTPUTS_MAX: usize = 10_000;
-
-/// Most data in all outputs for one event, in bytes. The host accepts no more.
-const OUTPUTS_BYTES_MAX: usize = 8 << 20;
-
-/// Most bytes of an error's value that the host keeps.
-const DETAIL_BYTES_MAX: usize = 1024;
 
 /// The configuration; see `config.schema.json`.
 #[derive(Debug, Deserialize)]
@@ -30,7 +22,7 @@ pub struct Config {
 
 /// Runs a jq expression on each event.
 pub struct Jq {
-    program: Program,
+    pub(crate) program: Program,
 }
 
 impl Transform for Jq {
@@ -38,12 +30,12 @@ impl Transform for Jq {
 
     fn describe() -> Description {
         let summary = "Reshapes, splits, drops and routes events with a jq expression.";
-        Description::new("jq", "1.2.0", summary)
+        Description::new("jq", "1.3.0", summary)
             .config_schema(include_str!("../config.schema.json"))
     }
 
     fn configure(config: Config, destinations: &[String]) -> Result<Self, Vec<Problem>> {
-        let program = Program::compile(&config.expression, destinations);
+        let program = Program::compile(&config.expression, destinations, Direct::compile);
         Ok(Self {
             program: program.map_err(|message| vec![Problem::new("/expression", message)])?,
         })
@@ -54,15 +46,39 @@ impl Transform for Jq {
     }
 
     fn transform(&self, event: &Event<'_>) -> Result<Vec<Output>, Failure> {
-        let projection = self.program.projection.as_ref();
-        let input = Input::read(event, projection.and_then(Projection::keys))?;
-        let value = match projection {
-            Some(projection) => projection.apply(&input.value).map_err(failure)?,
+        self.run(event).map_err(|Rejection(failure)| failure)
+    }
+}
+
+impl Jq {
+    fn run(&self, event: &Event<'_>) -> Result<Vec<Output>, Rejection> {
+        let input = Input::read(event, &self.program.needs)?;
+        let value = match &self.program.projection {
+            Some(projection) => projection.apply(&input.value)?,
             None => input.value.clone(),
         };
-        let Some(filter) = &self.program.filter else {
-            return Ok(vec![input.write(&value, Output::same(), false)?]);
-        };
+
+        let mut outputs = Outputs::default();
+        match &self.program.evaluator {
+            None => outputs.push(input.write(&value, Output::same(), false)?)?,
+            Some(Evaluator::Direct(direct)) => direct.run(event, value, |value, output| {
+                outputs.push(input.write(value, output, false)?)
+            })?,
+            Some(Evaluator::Interpreter(filter)) => {
+                outputs = self.interpret(filter, event, &input, value)?;
+            }
+        }
+        Ok(outputs.list)
+    }
+
+    /// Runs `filter` on `value`, which is the input or its projection.
+    fn interpret(
+        &self,
+        filter: &Filter<Types>,
+        event: &Event<'_>,
+        input: &Input<'_>,
+        value: Value,
+    ) -> Result<Outputs, Rejection> {
         let context = Context {
             lut: &filter.lut,
             event: *event,
@@ -74,45 +90,24 @@ impl Transform for Jq {
             halted_with: RefCell::default(),
         };
         let start = Ctx::<Types>::new(&context, self.program.constants.clone());
-        let (mut outputs, mut bytes) = (Vec::with_capacity(1), 0);
+
+        let mut outputs = Outputs::default();
         for value in filter.id.run((start, value)) {
             let value = match value.map_err(Exn::get_err) {
                 Ok(value) => value,
-                Err(Ok(error)) => return Err(failure(error)),
+                Err(Ok(error)) => return Err(error.into()),
                 Err(Err(halt)) => match halt.get_halt() {
                     Ok(0) => break,
                     _ => {
                         let error = context.halted_with.take().map(Error::new);
                         let halted = || Error::str("the expression halted with an error");
-                        return Err(failure(error.unwrap_or_else(halted)));
+                        return Err(error.unwrap_or_else(halted).into());
                     }
                 },
             };
             let output = context.directed_output();
-            let output = input.write(&value, output, context.has_read_bytes.get())?;
-            if let Payload::Replaced(data) = &output.payload {
-                bytes += data.len();
-            }
-            if outputs.len() == OUTPUTS_MAX || bytes > OUTPUTS_BYTES_MAX {
-                let detail = format!(
-                    "the expression has more than {OUTPUTS_MAX} outputs, or more than \
-                     {OUTPUTS_BYTES_MAX} bytes of output, for one event"
-                );
-                return Err(Failure::reject("output_too_large", &detail));
-            }
-            outputs.push(output);
+            outputs.push(input.write(&value, output, context.has_read_bytes.get())?)?;
         }
         Ok(outputs)
     }
-}
-
-fn failure(error: Error) -> Failure {
-    let detail = match error.into_val() {
-        Value::String(text) => {
-            let text = text.as_str();
-            text[..text.floor_char_boundary(DETAIL_BYTES_MAX)].to_owned()
-        }
-        value => value.to_json(DETAIL_BYTES_MAX),
-    };
-    Failure::reject("jq_error", &detail)
 }

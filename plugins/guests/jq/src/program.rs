@@ -8,6 +8,8 @@ use jaq_core::load::{Arena, File, Loader};
 use jaq_core::{Compiler, Filter, Vars};
 
 use crate::context::Types;
+use crate::data::Needs;
+use crate::direct::Direct;
 use crate::parser::Source;
 use crate::projection::Projection;
 use crate::regex::Regexes;
@@ -21,7 +23,8 @@ pub(crate) struct Program {
     /// The first step, if it is a projection.
     pub(crate) projection: Option<Projection>,
     /// The other steps, if there are any.
-    pub(crate) filter: Option<Filter<Types>>,
+    pub(crate) evaluator: Option<Evaluator>,
+    pub(crate) needs: Needs,
     /// The values of the filter's global variables.
     pub(crate) constants: Vars<Value>,
     /// The attributes that a run needs.
@@ -29,21 +32,51 @@ pub(crate) struct Program {
     pub(crate) regexes: Regexes,
 }
 
+/// How the steps of an expression are evaluated.
+pub(crate) enum Evaluator {
+    Direct(Direct),
+    Interpreter(Filter<Types>),
+}
+
+/// Compiles a term with its lookup tables for direct evaluation, or leaves it to the interpreter.
+pub(crate) type CompileDirect = fn(&Term<&str>, &[(&str, Value)]) -> Option<Direct>;
+
 impl Program {
     /// Compiles `code`. An error begins with `line L, column C: `, which editors parse.
-    pub(crate) fn compile(code: &str, destinations: &[String]) -> Result<Self, String> {
+    pub(crate) fn compile(
+        code: &str,
+        destinations: &[String],
+        compile_direct: CompileDirect,
+    ) -> Result<Self, String> {
         let arena = Arena::default();
         let (source, mut regexes) = (Source::new(code, &arena), Regexes::default());
         let compiled = source.parse().and_then(|mut term| {
-            let (names, values): (Vec<_>, Vec<_>) =
-                constants::extract(&mut term, &arena).into_iter().unzip();
+            let tables = constants::extract(&mut term, &arena);
             let attributes = analysis::check(&mut term, destinations, &mut regexes)?;
-            let (projection, mut rest) = Projection::split(term);
-            rest.iter_mut().for_each(|rest| rewrite(rest, &arena));
+            let (projection, rest) = Projection::split(term);
+
+            let mut evaluator = None;
+            if let Some(mut rest) = rest {
+                rewrite(&mut rest, &arena);
+                evaluator = Some(match compile_direct(&rest, &tables) {
+                    Some(direct) => Evaluator::Direct(direct),
+                    None => {
+                        let names = tables.iter().map(|(name, _)| *name).collect();
+                        Evaluator::Interpreter(link(&source, rest, names)?)
+                    }
+                });
+            }
+
+            let needs = match (&projection, &evaluator) {
+                (Some(projection), _) => projection.needs(),
+                (None, Some(Evaluator::Direct(direct))) => direct.needs(),
+                (None, _) => Needs::Everything,
+            };
             Ok(Self {
                 projection,
-                filter: rest.map(|rest| link(&source, rest, names)).transpose()?,
-                constants: Vars::new(values),
+                evaluator,
+                needs,
+                constants: Vars::new(tables.into_iter().map(|(_, table)| table)),
                 attributes,
                 regexes,
             })

@@ -5,6 +5,7 @@ use jaq_core::ValT;
 use jaq_core::load::parse::{BinaryOp, Term};
 use jaq_core::path::{Opt, Part};
 
+use crate::data::Needs;
 use crate::syntax::literal;
 use crate::value::{Map, Text, Value, ValueResult};
 
@@ -51,9 +52,11 @@ impl Projection {
         Some(Self { shape, keys })
     }
 
-    /// The members of the input that are needed; `None` to read all.
-    pub(crate) fn keys(&self) -> Option<&[Text]> {
-        (self.keys.len() <= KEYS_MAX).then_some(&self.keys)
+    pub(crate) fn needs(&self) -> Needs {
+        if self.keys.len() > KEYS_MAX {
+            return Needs::Everything;
+        }
+        Needs::Members(self.keys.clone())
     }
 
     pub(crate) fn apply(&self, input: &Value) -> ValueResult {

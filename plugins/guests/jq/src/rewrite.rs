@@ -16,6 +16,9 @@ use crate::syntax::{children, indices, literal};
 
 type Node<'a> = Term<&'a str>;
 
+/// The variable that holds an object's earlier members while the later ones are evaluated.
+pub(crate) const MERGED_OBJECT: &str = "$#left";
+
 /// Common functions without arguments that have one output. Listing one only saves time.
 const SINGLE: [&str; 12] = [
     "null",
@@ -338,8 +341,8 @@ fn merge(mut objects: Vec<Node<'_>>) -> Node<'_> {
         return objects.pop().unwrap_or_default();
     }
     let right = merge(objects.split_off(objects.len() / 2));
-    let sum = binary(Term::Var("$#left"), BinaryOp::Math(Math::Add), right);
-    bind(merge(objects), "$#left", sum)
+    let sum = binary(Term::Var(MERGED_OBJECT), BinaryOp::Math(Math::Add), right);
+    bind(merge(objects), MERGED_OBJECT, sum)
 }
 
 /// The value of a member that has only a computed key.

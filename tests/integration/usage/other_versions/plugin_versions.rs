@@ -58,15 +58,15 @@ fn a_setup_script_survives_an_upgrade_and_only_a_change_takes_the_newest_jq() {
     let steps = [
         ("subscription update t s --jq .a", s, "/plugin", "1.0.0"),
         ("plugin deploy --jq .a --on t/s", s, "/plugin", "1.0.0"),
-        ("plugin deploy --jq .c --on t/s", s, "/plugin", "1.1.0"),
-        ("subscription update t two --jq .c --jq .b", two, "/plugins/0", "1.1.0"),
+        ("plugin deploy --jq .c --on t/s", s, "/plugin", "1.3.0"),
+        ("subscription update t two --jq .c --jq .b", two, "/plugins/0", "1.3.0"),
         ("subscription update t two --jq .c --jq .b", two, "/plugins/1", "1.0.0"),
-        ("plugin deploy jq --on t/named", named, "/plugin", "1.1.0"),
+        ("plugin deploy jq --on t/named", named, "/plugin", "1.3.0"),
         ("topic update checked --admission-jq .a", checked, admission, "1.0.0"),
         ("plugin deploy --jq .a --on checked/@admission", checked, admission, "1.0.0"),
-        ("topic update checked --admission jq", checked, admission, "1.1.0"),
+        ("topic update checked --admission jq", checked, admission, "1.3.0"),
         ("link update l --jq .a", "links/l", "/plugins/0", "1.0.0"),
-        ("subscription create t new --to q --jq .a", new, "/plugin", "1.1.0"),
+        ("subscription create t new --to q --jq .a", new, "/plugin", "1.3.0"),
     ];
     for (line, path, stage, version) in steps {
         let notes = broker.cli(line).run().exits(0).stderr;
@@ -81,4 +81,8 @@ fn a_setup_script_survives_an_upgrade_and_only_a_change_takes_the_newest_jq() {
             "{line}: {notes}"
         );
     }
+
+    // A node that is not upgraded yet does not cause a return to its own newest version.
+    older.cli("subscription update t s --jq .d").ok();
+    assert_eq!(get(&client, s)["plugin"]["version"], "1.3.0");
 }

@@ -24,7 +24,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("bsearch", 1, |call| unary(call, bsearch)),
 ];
 
-fn length(value: Value) -> ValueResult {
+pub(crate) fn length(value: Value) -> ValueResult {
     Ok(match &value {
         Value::Null => 0_usize.into(),
         Value::Bool(_) => return Err(Error::str(format!("{value} has no length"))),
@@ -56,7 +56,7 @@ fn from_entries(entries: Value) -> ValueResult {
     )
 }
 
-fn has(value: Value, key: Value) -> ValueResult {
+pub(crate) fn has(value: Value, key: Value) -> ValueResult {
     Ok(Value::Bool(match (&value, &key) {
         (Value::Null, _) => false,
         (Value::Object(object), Value::String(key)) => object.items().contains_key(key),
@@ -67,7 +67,7 @@ fn has(value: Value, key: Value) -> ValueResult {
     }))
 }
 
-fn contains(whole: Value, part: Value) -> ValueResult {
+pub(crate) fn contains(whole: Value, part: Value) -> ValueResult {
     if whole.rank() != part.rank() {
         return Err(Error::str(format!(
             "cannot check whether {whole} contains {part}"

@@ -3,7 +3,7 @@
 use jaq_core::box_iter::{box_once, then};
 use jaq_core::native::bome;
 use jaq_core::{Exn, ValT, ValX};
-use millrace_plugin::{AttributeEdit, log};
+use millrace_plugin::{AttributeEdit, Event, log};
 
 use super::bytes::bytes_of;
 use super::native::{Call, Function, Outputs};
@@ -16,10 +16,7 @@ const LINE_BYTES_MAX: usize = 4096;
 pub(super) const FUNCTIONS: &[Function] = &[
     ("attr", 1, |mut call| {
         let (name, event) = (call.0.pop_var(), call.0.data().event);
-        bome(
-            name.text()
-                .map(|name| event.attribute(name).map_or(Value::Null, Value::from)),
-        )
+        bome(name.text().map(|name| attribute(&event, name)))
     }),
     ("set_attr", 2, |mut call| {
         let (value, name) = (call.0.pop_var(), call.0.pop_var());
@@ -35,14 +32,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     }),
     ("delay", 1, |mut call| {
         let seconds = call.0.pop_var();
-        // The cast turns a time in the past into no delay.
-        let ms = seconds.number().map(|it| (it * 1000.0).round() as u64);
-        direct(call, ms.map(Directive::DelayMs))
+        direct(call, delay(&seconds))
     }),
-    ("now", 0, |call| {
-        let seconds = call.0.data().event.accepted_at_ms() as f64 / 1000.0;
-        box_once(Ok(seconds.into()))
-    }),
+    ("now", 0, |call| box_once(Ok(now(&call.0.data().event)))),
     ("debug_empty", 0, write_log),
     ("stderr_empty", 0, write_log),
 ];
@@ -59,24 +51,47 @@ fn destinations<'a>(call: &mut Call<'a>) -> ValX<'a, Vec<String>, Value> {
     let (argument, scope) = call.0.pop_fun();
     let mut names = Vec::new();
     for value in argument.run((scope, call.1.clone())) {
-        let value = value?;
-        let listed = match &value {
-            Value::Array(array) => array.items(),
-            single => std::slice::from_ref(single),
-        };
-        for name in listed {
-            let Value::String(name) = name else {
-                return Err(name.unexpected("the name of a destination").into());
-            };
-            if !names.iter().any(|known| known == name.as_str()) {
-                names.push(name.as_str().to_owned());
-            }
-        }
+        add_destinations(&mut names, &value?)?;
     }
     Ok(names)
 }
 
-fn edit(name: &Value, value: Value) -> ValueResult<Directive> {
+/// Adds the names that one output of the argument of `to` holds, unless they are listed already.
+pub(crate) fn add_destinations(names: &mut Vec<String>, value: &Value) -> ValueResult<()> {
+    let listed = match value {
+        Value::Array(array) => array.items(),
+        single => std::slice::from_ref(single),
+    };
+    for name in listed {
+        let Value::String(name) = name else {
+            return Err(name.unexpected("the name of a destination"));
+        };
+        if !names.iter().any(|known| known == name.as_str()) {
+            names.push(name.as_str().to_owned());
+        }
+    }
+    Ok(())
+}
+
+/// `attr(name)`
+pub(crate) fn attribute(event: &Event<'_>, name: &str) -> Value {
+    event.attribute(name).map_or(Value::Null, Value::from)
+}
+
+/// `now`: when the broker accepted the event, in seconds.
+pub(crate) fn now(event: &Event<'_>) -> Value {
+    (event.accepted_at_ms() as f64 / 1000.0).into()
+}
+
+/// The directive of `delay(seconds)`.
+pub(crate) fn delay(seconds: &Value) -> ValueResult<Directive> {
+    // The cast turns a time in the past into no delay.
+    let ms = (seconds.number()? * 1000.0).round() as u64;
+    Ok(Directive::DelayMs(ms))
+}
+
+/// The directive of `set_attr(name; value)`.
+pub(crate) fn edit(name: &Value, value: Value) -> ValueResult<Directive> {
     let value = match value {
         Value::Null => None,
         Value::Array(_) | Value::Object(_) => {

@@ -6,45 +6,48 @@ use jaq_core::ValT;
 use jaq_core::native::bome;
 use millrace_plugin::lookups;
 
-use super::native::{Call, Function, nullary};
+use super::native::{Call, Function, Outputs, nullary};
 use crate::value::{Error, LEVELS_MAX, Number, Text, Value, ValueResult};
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    ("lookup", 2, |call| bome(find_row(call, lookups::get))),
-    ("lookup_floor", 2, |call| {
-        bome(find_row(call, lookups::floor))
+    ("lookup", 2, |call| call_search(call, lookups::get)),
+    ("lookup_floor", 2, |call| call_search(call, lookups::floor)),
+    ("!lookup_field", 3, |mut call| {
+        let field = call.0.pop_var();
+        let key = call.0.pop_var();
+        bome(find_field(&call.0.pop_var(), &key, &field))
     }),
-    ("!lookup_field", 3, |call| bome(find_field(call))),
     ("ip_number", 0, |call| nullary(call, ip_number)),
 ];
 
 /// A search of the host, by the name of a table and a key.
-type Search = fn(&str, &str) -> Option<Vec<u8>>;
+pub(crate) type Search = fn(&str, &str) -> Option<Vec<u8>>;
 
-fn find_row(mut call: Call<'_>, search: Search) -> ValueResult {
+fn call_search(mut call: Call<'_>, search: Search) -> Outputs<'_> {
     let key = call.0.pop_var();
-    let name = call.0.pop_var();
+    bome(find_row(&call.0.pop_var(), &key, search))
+}
+
+/// The row that `search` finds in the table `name`, or `null`.
+pub(crate) fn find_row(name: &Value, key: &Value, search: Search) -> ValueResult {
     let name = name.text()?;
 
-    match row_json(name, &key, search)? {
+    match row_json(name, key, search)? {
         Some(json) => parse_row(name, json),
         None => Ok(Value::Null),
     }
 }
 
 /// `lookup(name; key).field`, as `rewrite` calls it.
-fn find_field(mut call: Call<'_>) -> ValueResult {
-    let field = call.0.pop_var();
-    let key = call.0.pop_var();
-    let name = call.0.pop_var();
+pub(crate) fn find_field(name: &Value, key: &Value, field: &Value) -> ValueResult {
     let name = name.text()?;
 
-    let Some(json) = row_json(name, &key, lookups::get)? else {
+    let Some(json) = row_json(name, key, lookups::get)? else {
         return Ok(Value::Null);
     };
-    match Value::parse_member(&json, field.text()?) {
+    match Value::parse_member(&json, field.text()?.as_bytes()) {
         Some(member) => Ok(member),
-        None => parse_row(name, json)?.index(&field),
+        None => parse_row(name, json)?.index(field),
     }
 }
 

@@ -19,6 +19,11 @@ mod time;
 use jaq_core::load::parse::Def;
 use jaq_core::native::Fun;
 
+pub(crate) use collections::{contains, has, length};
+pub(crate) use event::{add_destinations, attribute, delay, edit, now};
+pub(crate) use lookups::{Search, find_field, find_row};
+pub(crate) use paths::{delete_paths, update_path};
+pub(crate) use strings::{join, tonumber};
 pub(crate) use time::check_date_format;
 
 use crate::context::Types;

@@ -64,6 +64,16 @@ fn change<'a>(
     }
 }
 
+/// `path |= new`, for one path and a function with one output.
+pub(crate) fn update_path(
+    value: Value,
+    path: &[Value],
+    new: &dyn Fn(Value) -> ValueResult,
+) -> ValueResult {
+    let changed = change(value, path, &|old| Ok(new(old)?));
+    changed.map_err(|exception| exception.get_err().ok().expect("`new` raises only errors"))
+}
+
 fn get(value: &Value, path: &[Value]) -> ValueResult {
     path.iter().try_fold(value.clone(), Value::index)
 }
@@ -91,21 +101,21 @@ fn modify(mut call: Call<'_>) -> ValX<'_, Value> {
             None => deleted.push(path),
         }
     }
-    Ok(without(value, deleted.iter().map(Vec::as_slice).collect())?)
+    Ok(delete_paths(value, deleted)?)
 }
 
 fn del(mut call: Call<'_>) -> ValX<'_, Value> {
     // `del(.. | .key?)` selects a missing key in most objects, which then need no copy.
     let paths = selected(&mut call)?;
     let paths: Vec<_> = paths.filter(|path| !is_missing(&call.1, path)).collect();
-    Ok(without(call.1, paths.iter().map(Vec::as_slice).collect())?)
+    Ok(delete_paths(call.1, paths)?)
 }
 
 fn is_missing(value: &Value, path: &[Value]) -> bool {
-    let [parent @ .., Value::String(key)] = path else {
+    let [parent @ .., key] = path else {
         return false;
     };
-    matches!(get(value, parent), Ok(Value::Object(it)) if !it.items().contains_key(key))
+    get(value, parent).is_ok_and(|parent| parent.lacks_member(key))
 }
 
 /// Walks the elements or members of `value`. A member keeps only the first output.
@@ -133,6 +143,11 @@ fn walk_children<'a, I: Iterator<Item = ValX<'a, Value>>>(
 fn delpaths(value: Value, paths: Value) -> ValueResult {
     let paths = paths.elements()?.iter().map(Value::elements);
     without(value, paths.collect::<ValueResult<_>>()?)
+}
+
+/// Deletes all `paths` at once.
+pub(crate) fn delete_paths(value: Value, paths: Vec<Vec<Value>>) -> ValueResult {
+    without(value, paths.iter().map(Vec::as_slice).collect())
 }
 
 fn without(mut value: Value, paths: Vec<&[Value]>) -> ValueResult {

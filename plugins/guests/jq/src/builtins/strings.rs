@@ -19,7 +19,7 @@ fn fromjson(json: Value) -> ValueResult {
     Value::parse(json.text()?).ok_or_else(|| json.unexpected("valid JSON"))
 }
 
-fn tonumber(value: Value) -> ValueResult {
+pub(crate) fn tonumber(value: Value) -> ValueResult {
     match &value {
         Value::Number(_) => Ok(value),
         Value::String(text) => Value::from_num(text.as_str()),
@@ -27,7 +27,7 @@ fn tonumber(value: Value) -> ValueResult {
     }
 }
 
-fn join(parts: Value, separator: Value) -> ValueResult {
+pub(crate) fn join(parts: Value, separator: Value) -> ValueResult {
     let mut joined = String::new();
     for (index, part) in parts.values().enumerate() {
         if index > 0 && separator != Value::Null {

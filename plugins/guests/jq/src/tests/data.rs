@@ -83,7 +83,7 @@ fn the_parser_agrees_with_serde_json() {
                 let expanded = value.as_ref().map(|it| it.to_json(usize::MAX));
                 let copied = value.and_then(|it| it.to_data(usize::MAX).ok());
                 let expected = parse(&changed);
-                let members = Value::parse_members(&changed, &["k2".into()]);
+                let members = Value::parse_members(changed.trim_ascii().as_bytes(), &["k2".into()]);
                 assert_eq!(members.is_some(), expected.is_some(), "{changed}");
                 valid += usize::from(expected.is_some());
                 for written in [expanded, copied] {

@@ -4,6 +4,7 @@ mod bytes;
 mod data;
 mod decoders;
 mod differential;
+mod direct;
 mod directives;
 mod errors;
 mod language;
@@ -15,6 +16,11 @@ use millrace_plugin::{Failure, Output, Payload, Problem};
 use serde_json::json;
 
 use crate::Jq;
+
+/// A number from the environment.
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |number| number.parse().expect(name))
+}
 
 fn configure(expression: &str) -> Result<TransformHarness<Jq>, Vec<Problem>> {
     TransformHarness::new(&json!({"expression": expression}), &["a", "b"])

@@ -85,6 +85,18 @@ impl Value {
         Error::index(self.clone(), index.clone())
     }
 
+    pub(crate) fn not_a_key(&self) -> Error {
+        self.unexpected("a string as an object key")
+    }
+
+    /// Whether it is an object without a member of this name.
+    pub(crate) fn lacks_member(&self, key: &Self) -> bool {
+        match (self, key) {
+            (Self::Object(object), Self::String(key)) => !object.items().contains_key(key),
+            _ => false,
+        }
+    }
+
     fn not_iterable(&self) -> Error {
         Error::typ(self.clone(), "an array or object")
     }
@@ -138,7 +150,7 @@ impl ValT for Value {
         for (key, value) in members {
             match key {
                 Self::String(key) => object.insert(key, value),
-                other => return Err(other.unexpected("a string as an object key")),
+                other => return Err(other.not_a_key()),
             };
         }
         Ok(object.into())

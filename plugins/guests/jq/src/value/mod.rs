@@ -5,8 +5,11 @@
 //! lazy, so an expression pays little for the parts of an event that it does not read.
 
 mod access;
+mod block;
+mod members;
 mod number;
 mod operators;
+mod runs;
 mod scan;
 mod text;
 mod tree;

@@ -17,7 +17,8 @@ const EXPONENT_MAX: usize = 324;
 pub(crate) enum Number {
     Integer(i64),
     Float(f64),
-    /// A decimal or a large integer as it was written, which is valid JSON.
+    /// A decimal or a large integer as it was written, which is valid JSON. `runs` also stores text
+    /// in it that is only to be written.
     Literal(Text),
 }
 

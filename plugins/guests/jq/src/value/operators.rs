@@ -155,6 +155,14 @@ impl Neg for Value {
 }
 
 impl Value {
+    /// Whether both are the same object, rather than equal by coincidence.
+    pub(crate) fn is_same_object(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Object(left), Self::Object(right)) => Rc::ptr_eq(left, right),
+            _ => false,
+        }
+    }
+
     /// Whether both are written alike. Unlike `==`, this considers key order and number format.
     pub(crate) fn is_identical(&self, other: &Self) -> bool {
         match (self, other) {
@@ -168,6 +176,9 @@ impl Value {
                 let (left, right) = (left.items(), right.items());
                 let mut pairs = left.iter().zip(right);
                 left.len() == right.len() && pairs.all(|(a, b)| a.0 == b.0 && a.1.is_identical(b.1))
+            }
+            (Self::Number(Number::Literal(left)), Self::Number(Number::Literal(right))) => {
+                left.is_same_slice(right) || left == right
             }
             (Self::Number(left), Self::Number(right)) => left.to_string() == right.to_string(),
             _ => self == other,

@@ -3,8 +3,41 @@
 //! Each function takes the offset at which a token begins, and returns the offset after it, or
 //! `None` if the text is invalid. Most are inlined, because the host meters every call.
 
+use std::ops::Range;
+
+use super::block::{self, Block};
+
 /// Deepest nesting that the broker accepts in an event's data.
 pub(crate) const LEVELS_MAX: usize = 120;
+
+/// The bytes that a shortcut examines: a block, one byte before it, and a few after it.
+pub(super) const WINDOW_BYTES: usize = block::BYTES + 4;
+
+type Window = [u8; WINDOW_BYTES];
+
+/// What the scan of a value has learned about its text.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Layout {
+    /// The levels of an array or object. Zero if they are unknown, or if it has whitespace between
+    /// tokens.
+    pub(super) compact_levels: u8,
+    /// Whether it is a string with escapes.
+    pub(super) has_escapes: bool,
+}
+
+/// Where a member of an object is.
+pub(super) struct Member {
+    /// The text between the quotes of its key.
+    pub(super) name: Range<usize>,
+    pub(super) name_has_escapes: bool,
+    pub(super) value: Range<usize>,
+    pub(super) layout: Layout,
+}
+
+#[inline(always)]
+fn window(json: &[u8], at: usize) -> Option<&Window> {
+    json.get(at..)?.first_chunk()
+}
 
 /// Skips whitespace, and returns the byte after it with its offset.
 #[inline(always)]
@@ -27,29 +60,53 @@ pub(super) fn space(json: &[u8], mut at: usize) -> usize {
     at
 }
 
-/// Finds the next quote, backslash or control character, eight bytes at a time.
+/// Finds the next quote, backslash or control character.
 #[inline(always)]
-pub(super) fn special(json: &[u8], mut at: usize) -> Option<usize> {
-    const ONES: u64 = u64::MAX / 0xff;
-    while let Some(chunk) = json.get(at..)?.first_chunk() {
-        let word = u64::from_le_bytes(*chunk);
-        // Flipping bit 1 turns a quote into 0x20, and keeps control characters below that. A
-        // subtraction then borrows from the high bit of each byte that matches.
-        let quotes = (word ^ (ONES * 0x02)).wrapping_sub(ONES * 0x21);
-        let backslashes = (word ^ (ONES * u64::from(b'\\'))).wrapping_sub(ONES);
-        let found = (quotes | backslashes) & !word & (ONES * 0x80);
-        if found != 0 {
-            return Some(at + found.trailing_zeros() as usize / 8);
+pub(super) fn special(json: &[u8], at: usize) -> Option<usize> {
+    if let Some(block) = json.get(at..)?.first_chunk() {
+        let specials = block::specials(block);
+        if specials != 0 {
+            return Some(at + specials.trailing_zeros() as usize);
         }
-        at += 8;
     }
-    special_near_end(json, at)
+    distant_special(json, at)
 }
 
 #[inline(never)]
-fn special_near_end(json: &[u8], at: usize) -> Option<usize> {
-    let is_special = |byte: &u8| matches!(byte, b'"' | b'\\' | ..b' ');
-    Some(at + json.get(at..)?.iter().position(is_special)?)
+#[cfg_attr(target_arch = "wasm32", target_feature(enable = "simd128"))]
+fn distant_special(json: &[u8], mut at: usize) -> Option<usize> {
+    // The host meters each turn of a loop, so a long string is read two blocks at a time.
+    while let Some(pair) = json.get(at..)?.first_chunk::<{ 2 * block::BYTES }>() {
+        let (blocks, _) = pair.as_chunks();
+        let specials = block::specials(&blocks[0]) | block::specials(&blocks[1]) << block::BYTES;
+        if specials != 0 {
+            return Some(at + specials.trailing_zeros() as usize);
+        }
+        at += 2 * block::BYTES;
+    }
+    if let Some(block) = json.get(at..)?.first_chunk() {
+        let specials = block::specials(block);
+        if specials != 0 {
+            return Some(at + specials.trailing_zeros() as usize);
+        }
+        at += block::BYTES;
+    }
+
+    let rest = json.get(at..)?;
+    let Some(last_block) = json.last_chunk() else {
+        let is_special = |byte: &u8| matches!(byte, b'"' | b'\\' | ..b' ');
+        return Some(at + rest.iter().position(is_special)?);
+    };
+    let specials = block::specials(last_block) >> (block::BYTES - rest.len());
+    (specials != 0).then(|| at + specials.trailing_zeros() as usize)
+}
+
+/// The offset of the first special character after a window's first byte, or of the byte after the
+/// block if that has none.
+#[inline(always)]
+fn first_special(window: &Window) -> usize {
+    let block: &Block = window[1..].first_chunk().expect("a window holds a block");
+    1 + (block::specials(block) | 1 << block::BYTES).trailing_zeros() as usize
 }
 
 /// Skips a string, and also returns whether it has escapes.
@@ -63,6 +120,7 @@ pub(super) fn string(json: &[u8], at: usize) -> Option<(usize, bool)> {
 }
 
 #[inline(never)]
+#[cfg_attr(target_arch = "wasm32", target_feature(enable = "simd128"))]
 fn escaped_string(json: &[u8], mut at: usize) -> Option<usize> {
     loop {
         at += match json.get(at..)? {
@@ -102,15 +160,6 @@ pub(crate) fn unescape(mut rest: &str) -> String {
     decoded + rest
 }
 
-/// Skips the colon after a key, with the whitespace around it.
-#[inline(always)]
-pub(super) fn colon(json: &[u8], at: usize) -> Option<usize> {
-    match token(json, at)? {
-        (b':', at) => Some(token(json, at + 1)?.1),
-        _ => None,
-    }
-}
-
 #[inline(always)]
 fn digits(json: &[u8], start: usize) -> Option<usize> {
     let mut at = start;
@@ -138,9 +187,37 @@ pub(super) fn number(json: &[u8], mut at: usize) -> Option<usize> {
     Some(at)
 }
 
+/// The length of a short number without an exponent, in a window that begins with a digit. `None`
+/// leaves all other text to [`number`].
+#[inline(always)]
+fn plain_number(window: &Window) -> Option<usize> {
+    let block: &Block = window.first_chunk().expect("a window holds a block");
+    let others = !block::digits(block);
+    let mut length = others.trailing_zeros() as usize;
+    if length > 1 && window[0] == b'0' {
+        return None;
+    }
+
+    if window[length] == b'.' {
+        let fraction = (others >> (length + 1)).trailing_zeros() as usize;
+        if fraction == 0 {
+            return None;
+        }
+        length += 1 + fraction;
+    }
+    (length < block::BYTES && !matches!(window[length], b'e' | b'E')).then_some(length)
+}
+
 /// Skips a number, `true`, `false` or `null`.
 #[inline(always)]
-pub(super) fn scalar(json: &[u8], at: usize) -> Option<usize> {
+fn scalar(json: &[u8], at: usize) -> Option<usize> {
+    if json.get(at)?.is_ascii_digit()
+        && let Some(window) = window(json, at)
+        && let Some(length) = plain_number(window)
+    {
+        return Some(at + length);
+    }
+
     match json.get(at..)? {
         [b'n', b'u', b'l', b'l', ..] | [b't', b'r', b'u', b'e', ..] => Some(at + 4),
         [b'f', b'a', b'l', b's', b'e', ..] => Some(at + 5),
@@ -150,51 +227,99 @@ pub(super) fn scalar(json: &[u8], at: usize) -> Option<usize> {
 
 /// Skips any value.
 #[inline(always)]
-pub(super) fn value(json: &[u8], at: usize) -> Option<usize> {
+pub(super) fn value(json: &[u8], at: usize) -> Option<(usize, Layout)> {
+    let mut layout = Layout::default();
+    let end;
     match json.get(at)? {
-        b'"' => Some(string(json, at)?.0),
-        b'[' | b'{' => container(json, at),
-        _ => scalar(json, at),
+        b'"' => (end, layout.has_escapes) = string(json, at)?,
+        b'[' | b'{' => (end, layout.compact_levels) = container(json, at)?,
+        _ => end = scalar(json, at)?,
+    }
+    Some((end, layout))
+}
+
+/// Like [`token`], and notes any whitespace.
+#[inline(always)]
+fn noted_token(json: &[u8], at: usize, has_space: &mut bool) -> Option<(u8, usize)> {
+    match *json.get(at)? {
+        ..=b' ' => {
+            *has_space = true;
+            token(json, at)
+        }
+        byte => Some((byte, at)),
     }
 }
 
-/// Skips an array or an object.
-pub(super) fn container(json: &[u8], mut at: usize) -> Option<usize> {
-    // The closing bracket of each open container, and that of the innermost.
-    let mut outer = [0; LEVELS_MAX];
-    let (mut depth, mut close) = (0, 0);
-    loop {
-        let mut byte;
-        (byte, at) = token(json, at)?;
-        if close == b'}' {
-            let after_key = string(json, (byte == b'"').then_some(at)?)?.0;
-            (byte, at) = token(json, after_key)?;
-            (byte, at) = token(json, (byte == b':').then_some(at + 1)?)?;
+/// Skips a key and its colon, and notes any whitespace before them.
+#[inline(always)]
+fn key(json: &[u8], at: usize, has_space: &mut bool) -> Option<usize> {
+    if let Some(window @ [b'"', ..]) = window(json, at) {
+        let quote = first_special(window);
+        if window[quote..quote + 2] == *b"\":" {
+            return Some(at + quote + 2);
         }
+    }
+
+    let (b'"', at) = noted_token(json, at, has_space)? else {
+        return None;
+    };
+    let (byte, at) = noted_token(json, string(json, at)?.0, has_space)?;
+    (byte == b':').then_some(at + 1)
+}
+
+/// Skips an array or an object, and also returns its [`Layout::compact_levels`].
+#[inline(never)]
+#[cfg_attr(target_arch = "wasm32", target_feature(enable = "simd128"))]
+fn container(json: &[u8], mut at: usize) -> Option<(usize, u8)> {
+    // The closing bracket of the innermost open container, and a bit for each of the others that
+    // says whether it is an object.
+    let mut close = 0;
+    let mut outer_objects = 0_u128;
+    let mut depth = 0;
+    let mut levels = 0;
+    let mut has_space = false;
+    loop {
+        if close == b'}' {
+            at = key(json, at, &mut has_space)?;
+        }
+
+        let mut byte;
+        (byte, at) = noted_token(json, at, &mut has_space)?;
         if byte == b'"' {
             at = string(json, at)?.0;
         } else if byte == b'{' || byte == b'[' {
-            *outer.get_mut(depth)? = close;
+            if depth == LEVELS_MAX as u8 {
+                return None;
+            }
+            depth += 1;
+            levels = levels.max(depth);
+            outer_objects = outer_objects << 1 | u128::from(close == b'}');
             // In ASCII, a closing bracket is two after its opening one.
-            (depth, close) = (depth + 1, byte + 2);
-            (byte, at) = token(json, at + 1)?;
+            close = byte + 2;
+            (byte, at) = noted_token(json, at + 1, &mut has_space)?;
             if byte != close {
                 continue;
             }
         } else {
             at = scalar(json, at)?;
         }
-        (byte, at) = token(json, at)?;
-        while byte != b',' {
+
+        // Close containers up to the next comma.
+        while json.get(at) != Some(&b',') {
+            (byte, at) = noted_token(json, at, &mut has_space)?;
+            if byte == b',' {
+                break;
+            }
             if byte != close {
                 return None;
             }
+            at += 1;
             depth -= 1;
             if depth == 0 {
-                return Some(at + 1);
+                return Some((at, if has_space { 0 } else { levels }));
             }
-            close = outer[depth];
-            (byte, at) = token(json, at + 1)?;
+            close = if outer_objects & 1 == 1 { b'}' } else { b']' };
+            outer_objects >>= 1;
         }
         at += 1;
     }
@@ -217,4 +342,36 @@ pub(super) fn items(
             (other, at) => return (other == close).then_some(at + 1),
         }
     }
+}
+
+/// Skips the object with which `json` begins, and calls `visit` for each member.
+#[inline(always)]
+pub(super) fn members(json: &[u8], mut visit: impl FnMut(Member) -> Option<()>) -> Option<usize> {
+    if json.first() != Some(&b'{') {
+        return None;
+    }
+
+    items(
+        json,
+        b'}',
+        #[inline(always)]
+        |quote| {
+            if json.get(quote) != Some(&b'"') {
+                return None;
+            }
+            let (key_end, name_has_escapes) = string(json, quote)?;
+            let (b':', colon) = token(json, key_end)? else {
+                return None;
+            };
+            let (_, start) = token(json, colon + 1)?;
+            let (end, layout) = value(json, start)?;
+            visit(Member {
+                name: quote + 1..key_end - 1,
+                name_has_escapes,
+                value: start..end,
+                layout,
+            })?;
+            Some(end)
+        },
+    )
 }

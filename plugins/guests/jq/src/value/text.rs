@@ -5,6 +5,8 @@ use std::hash::{Hash, Hasher};
 use std::ops::Range;
 use std::rc::Rc;
 
+use super::scan::WINDOW_BYTES;
+
 /// A slice of a shared string. Most strings of an event are slices of its data.
 #[derive(Clone)]
 pub(crate) struct Text {
@@ -23,6 +25,13 @@ impl Text {
         &self.owner.as_bytes()[self.range.clone()]
     }
 
+    /// Its bytes, and a few of its owner's after them. A scan is faster if it can read ahead.
+    #[inline(always)]
+    pub(super) fn padded_bytes(&self) -> &[u8] {
+        let end = self.owner.len().min(self.range.end + WINDOW_BYTES);
+        &self.owner.as_bytes()[self.range.start..end]
+    }
+
     /// Compares the lengths first, which decides most comparisons of keys.
     #[inline(always)]
     pub(super) fn has_bytes(&self, bytes: &[u8]) -> bool {
@@ -34,6 +43,11 @@ impl Text {
         Rc::ptr_eq(&self.owner, &other.owner)
     }
 
+    /// Whether both are the same slice of the same string.
+    pub(super) fn is_same_slice(&self, other: &Self) -> bool {
+        self.shares_owner(other) && self.range == other.range
+    }
+
     /// The bytes in `range`, which must lie on character boundaries.
     #[inline(always)]
     pub(crate) fn slice(&self, range: Range<usize>) -> Self {
@@ -41,6 +55,13 @@ impl Text {
             owner: Rc::clone(&self.owner),
             range: self.range.start + range.start..self.range.start + range.end,
         }
+    }
+
+    /// Drops the first and the last byte of a JSON string.
+    #[inline(always)]
+    pub(super) fn without_quotes(mut self) -> Self {
+        self.range = self.range.start + 1..self.range.end - 1;
+        self
     }
 
     /// Appends in place if the string is not shared, so that a loop of appends takes linear time.

@@ -1,14 +1,20 @@
 //! [`Value`], and how it is read from JSON.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
 
 use super::number::Number;
-use super::scan;
+use super::scan::{self, Layout, Member};
 use super::text::Text;
+
+/// Largest object in which a member is found by a scan, in bytes.
+const SCANNED_BYTES_MAX: usize = 256;
+
+/// Scans of an object after which it is parsed, as that makes all further searches fast.
+const SCANS_MAX: u8 = 2;
 
 /// The members of an object, in order.
 pub(crate) type Map = IndexMap<Text, Value, FixedState>;
@@ -35,6 +41,9 @@ pub(crate) enum Value {
 pub(crate) struct Lazy<T> {
     /// Valid JSON of the items, until they are changed.
     json: Option<Text>,
+    layout: Layout,
+    /// How often `json` has been scanned for a member.
+    scans: Cell<u8>,
     items: OnceCell<T>,
 }
 
@@ -45,17 +54,26 @@ pub(crate) trait Items: Clone + Default {
 }
 
 impl<T: Items> Lazy<T> {
-    fn new(json: Option<Text>, items: OnceCell<T>) -> Rc<Self> {
-        Rc::new(Self { json, items })
+    fn new(json: Option<Text>, layout: Layout, items: OnceCell<T>) -> Rc<Self> {
+        Rc::new(Self {
+            json,
+            layout,
+            scans: Cell::new(0),
+            items,
+        })
     }
 
     fn parse(json: Text) -> Option<Rc<Self>> {
         let items = T::parse(&json)?;
-        Some(Self::new(Some(json), items.into()))
+        Some(Self::new(Some(json), Layout::default(), items.into()))
     }
 
     pub(super) fn json(&self) -> Option<&Text> {
         self.json.as_ref()
+    }
+
+    pub(super) fn layout(&self) -> Layout {
+        self.layout
     }
 
     pub(crate) fn items(&self) -> &T {
@@ -72,129 +90,119 @@ impl<T: Items> Lazy<T> {
     }
 }
 
+impl Lazy<Map> {
+    /// The value of a member, or `null`. Most small objects are asked for only one or two, which
+    /// does not pay for a map.
+    pub(crate) fn member(&self, key: &Text) -> Value {
+        if let Some(json) = self.json()
+            && self.items.get().is_none()
+            && json.as_bytes().len() <= SCANNED_BYTES_MAX
+            && self.scans.get() < SCANS_MAX
+        {
+            self.scans.update(|scans| scans + 1);
+            if let Some(value) = Value::parse_member(json, key.as_bytes()) {
+                return value;
+            }
+        }
+        self.items().get(key).cloned().unwrap_or_default()
+    }
+}
+
 impl Items for Vec<Value> {
     fn parse(json: &Text) -> Option<Self> {
-        let mut elements = Self::new();
-        let end = scan::items(json.as_bytes(), b']', |at| {
-            let (element, end) = read(json, at)?;
-            elements.push(element);
-            Some(end)
-        })?;
-        (end == json.as_bytes().len()).then_some(elements)
+        parse_array(json)
     }
 }
 
 impl Items for Map {
     fn parse(json: &Text) -> Option<Self> {
-        let bytes = json.as_bytes();
-        // A guess that saves most objects from growing.
-        let capacity = (bytes.len() / 16).min(28);
-        let mut members = Self::with_capacity_and_hasher(capacity, FixedState::default());
-        let end = scan::items(bytes, b'}', |at| {
-            let is_key = *bytes.get(at)? == b'"';
-            let (key, end) = read_string(json, is_key.then_some(at)?)?;
-            let (value, end) = read(json, scan::colon(bytes, end)?)?;
-            members.insert(key, value);
+        parse_object(json)
+    }
+}
+
+#[cfg_attr(target_arch = "wasm32", target_feature(enable = "simd128"))]
+fn parse_array(json: &Text) -> Option<Vec<Value>> {
+    let mut elements = Vec::new();
+    let bytes = json.padded_bytes();
+    let end = scan::items(
+        bytes,
+        b']',
+        #[inline(always)]
+        |start| {
+            let (end, layout) = scan::value(bytes, start)?;
+            elements.push(Value::from_scanned(json.slice(start..end), layout));
             Some(end)
-        })?;
-        (end == bytes.len()).then_some(members)
-    }
+        },
+    )?;
+    (end == json.as_bytes().len()).then_some(elements)
 }
 
-#[inline(always)]
-fn read_string(json: &Text, at: usize) -> Option<(Text, usize)> {
-    let (end, has_escapes) = scan::string(json.as_bytes(), at)?;
-    let contents = json.slice(at + 1..end - 1);
-    match has_escapes {
-        true => Some((scan::unescape(contents.as_str()).into(), end)),
-        false => Some((contents, end)),
-    }
+#[cfg_attr(target_arch = "wasm32", target_feature(enable = "simd128"))]
+fn parse_object(json: &Text) -> Option<Map> {
+    // A guess that saves most objects from growing.
+    let capacity = (json.as_bytes().len() / 16).min(28);
+    let mut members = Map::with_capacity_and_hasher(capacity, FixedState::default());
+    let end = scan::members(
+        json.padded_bytes(),
+        #[inline(always)]
+        |member| {
+            insert_member(&mut members, json, member);
+            Some(())
+        },
+    )?;
+    (end == json.as_bytes().len()).then_some(members)
 }
 
-/// Reads the value at an offset, and returns the offset after it.
+/// Adds a member of the object `json`.
+#[inline]
+pub(super) fn insert_member(members: &mut Map, json: &Text, member: Member) {
+    let key = decode(json.slice(member.name), member.name_has_escapes);
+    members.insert(
+        key,
+        Value::from_scanned(json.slice(member.value), member.layout),
+    );
+}
+
+/// The string that the text between two quotes stands for.
 #[inline(always)]
-fn read(json: &Text, at: usize) -> Option<(Value, usize)> {
-    let bytes = json.as_bytes();
-    let first = *bytes.get(at)?;
-    let end = match first {
-        b'"' => return read_string(json, at).map(|(text, end)| (Value::String(text), end)),
-        b'[' | b'{' => scan::container(bytes, at)?,
-        _ => scan::scalar(bytes, at)?,
-    };
-    let value = match first {
-        b'[' => Value::Array(Lazy::new(Some(json.slice(at..end)), OnceCell::new())),
-        b'{' => Value::Object(Lazy::new(Some(json.slice(at..end)), OnceCell::new())),
-        b'n' => Value::Null,
-        b't' | b'f' => Value::Bool(first == b't'),
-        _ => Value::Number(Number::from_json(json.slice(at..end))),
-    };
-    Some((value, end))
+fn decode(contents: Text, has_escapes: bool) -> Text {
+    if has_escapes {
+        return scan::unescape(contents.as_str()).into();
+    }
+    contents
 }
 
 impl Value {
+    /// Converts the text of one value, which a scan has found to be valid.
+    #[inline(always)]
+    pub(super) fn from_scanned(json: Text, layout: Layout) -> Self {
+        match json.as_bytes()[0] {
+            b'"' => Self::String(decode(json.without_quotes(), layout.has_escapes)),
+            b'[' => Self::Array(Lazy::new(Some(json), layout, OnceCell::new())),
+            b'{' => Self::Object(Lazy::new(Some(json), layout, OnceCell::new())),
+            b'n' => Self::Null,
+            b't' => Self::Bool(true),
+            b'f' => Self::Bool(false),
+            _ => Self::Number(Number::from_json(json)),
+        }
+    }
+
     /// Parses a JSON document; `None` if it is invalid.
     pub(crate) fn parse(json: &str) -> Option<Self> {
         Self::parse_trimmed(json.trim_ascii().into())
     }
 
     /// Parses a JSON document that has no whitespace around it, without copying it.
+    #[cfg_attr(target_arch = "wasm32", target_feature(enable = "simd128"))]
     pub(crate) fn parse_trimmed(json: Text) -> Option<Self> {
         match json.as_bytes().first()? {
             b'[' => Lazy::parse(json).map(Self::Array),
             b'{' => Lazy::parse(json).map(Self::Object),
-            _ => read(&json, 0).and_then(|(it, end)| (end == json.as_bytes().len()).then_some(it)),
-        }
-    }
-
-    /// Parses a JSON object, but keeps only the members with these keys. Also returns whether there
-    /// were others.
-    pub(crate) fn parse_members(json: &str, keys: &[Text]) -> Option<(Self, bool)> {
-        let json = Text::from(json.trim_ascii());
-        let bytes = Some(json.as_bytes()).filter(|it| it.starts_with(b"{"))?;
-        let mut members = Map::with_capacity_and_hasher(keys.len(), FixedState::default());
-        let mut has_others = false;
-        let end = scan::items(bytes, b'}', |start| {
-            let is_key = *bytes.get(start)? == b'"';
-            let (end, has_escapes) = scan::string(bytes, is_key.then_some(start)?)?;
-            let decoded = has_escapes.then(|| scan::unescape(&json.as_str()[start + 1..end - 1]));
-            let key = decoded
-                .as_ref()
-                .map_or(&bytes[start + 1..end - 1], String::as_bytes);
-            let at = scan::colon(bytes, end)?;
-            let Some(key) = keys.iter().find(|wanted| wanted.has_bytes(key)) else {
-                has_others = true;
-                return scan::value(bytes, at);
-            };
-            let (value, end) = read(&json, at)?;
-            members.insert(key.clone(), value);
-            Some(end)
-        })?;
-        (end == bytes.len()).then(|| (members.into(), has_others))
-    }
-
-    /// Reads one member of a JSON object, which is `null` if it is missing. `None` if `json` is
-    /// not a valid object, or has a key with escapes.
-    pub(crate) fn parse_member(json: &Text, key: &str) -> Option<Self> {
-        let bytes = json.as_bytes();
-        if !bytes.starts_with(b"{") {
-            return None;
-        }
-
-        let mut member = Self::Null;
-        scan::items(bytes, b'}', |start| {
-            let (key_end, has_escapes) = scan::string(bytes, start)?;
-            if has_escapes || bytes[start] != b'"' {
-                return None;
+            _ => {
+                let (end, layout) = scan::value(json.as_bytes(), 0)?;
+                (end == json.as_bytes().len()).then(|| Self::from_scanned(json, layout))
             }
-            let at = scan::colon(bytes, key_end)?;
-            if &bytes[start + 1..key_end - 1] != key.as_bytes() {
-                return scan::value(bytes, at);
-            }
-            let (value, end) = read(json, at)?;
-            member = value;
-            Some(end)
-        })?;
-        Some(member)
+        }
     }
 
     /// The result of jq's `type`.
@@ -212,7 +220,7 @@ impl Value {
 
 impl From<Vec<Value>> for Value {
     fn from(elements: Vec<Self>) -> Self {
-        Self::Array(Lazy::new(None, elements.into()))
+        Self::Array(Lazy::new(None, Layout::default(), elements.into()))
     }
 }
 
@@ -224,7 +232,7 @@ impl FromIterator<Value> for Value {
 
 impl From<Map> for Value {
     fn from(members: Map) -> Self {
-        Self::Object(Lazy::new(None, members.into()))
+        Self::Object(Lazy::new(None, Layout::default(), members.into()))
     }
 }
 

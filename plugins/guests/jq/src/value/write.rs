@@ -2,12 +2,16 @@
 
 use std::fmt::{self, Write};
 
-use super::scan::{self, LEVELS_MAX};
+use super::number::Number;
+use super::scan::{self, LEVELS_MAX, Layout};
 use super::text::Text;
 use super::tree::{Error, Value};
 
 /// Bytes of a value that an error message shows.
 const EXCERPT_BYTES: usize = 60;
+
+/// Room for most outputs, in bytes. It saves the buffer from growing.
+const DATA_BYTES_USUAL: usize = 2048;
 
 /// The limit that a value exceeds.
 pub(crate) enum Overflow {
@@ -28,17 +32,21 @@ impl Writer {
         match value {
             Value::Null => self.out.push_str("null"),
             Value::Bool(flag) => self.out.push_str(if *flag { "true" } else { "false" }),
+            Value::Number(Number::Integer(integer)) => {
+                self.out.push_str(itoa::Buffer::new().format(*integer));
+            }
+            Value::Number(Number::Literal(text)) => self.out.push_str(text.as_str()),
             Value::Number(number) => _ = write!(self.out, "{number}"),
-            Value::String(text) => self.string(text.as_str()),
+            Value::String(text) => self.string(text),
             Value::Array(array) => match array.json().filter(|_| self.copies) {
-                Some(json) => self.copy(json, level)?,
+                Some(json) => self.copy(json, array.layout(), level)?,
                 None => {
                     let elements = array.items().iter().map(|element| (None, element));
                     self.items(['[', ']'], elements, level + 1)?;
                 }
             },
             Value::Object(object) => match object.json().filter(|_| self.copies) {
-                Some(json) => self.copy(json, level)?,
+                Some(json) => self.copy(json, object.layout(), level)?,
                 None => {
                     let members = object.items().iter().map(|(key, value)| (Some(key), value));
                     self.items(['{', '}'], members, level + 1)?;
@@ -66,7 +74,7 @@ impl Writer {
                 self.out.push(',');
             }
             if let Some(key) = key {
-                self.string(key.as_str());
+                self.string(key);
                 self.out.push(':');
             }
             self.value(value, level)?;
@@ -76,7 +84,16 @@ impl Writer {
     }
 
     /// Copies valid JSON without the whitespace between its tokens.
-    fn copy(&mut self, json: &Text, mut level: usize) -> Result<(), Overflow> {
+    #[cfg_attr(target_arch = "wasm32", target_feature(enable = "simd128"))]
+    fn copy(&mut self, json: &Text, layout: Layout, mut level: usize) -> Result<(), Overflow> {
+        if layout.compact_levels > 0 {
+            if level + usize::from(layout.compact_levels) > self.levels_max {
+                return Err(Overflow::Levels);
+            }
+            self.out.push_str(json.as_str());
+            return Ok(());
+        }
+
         let (json, bytes) = (json.as_str(), json.as_bytes());
         let (mut copied, mut at) = (0, 0);
         while let Some(byte) = bytes.get(at) {
@@ -98,11 +115,19 @@ impl Writer {
         Ok(())
     }
 
-    fn string(&mut self, mut rest: &str) {
+    #[cfg_attr(target_arch = "wasm32", target_feature(enable = "simd128"))]
+    fn string(&mut self, text: &Text) {
+        let padded = text.padded_bytes();
+        let text = text.as_str();
+        let mut copied = 0;
         self.out.push('"');
-        while let Some(at) = scan::special(rest.as_bytes(), 0) {
-            self.out.push_str(&rest[..at]);
-            match rest.as_bytes()[at] {
+        while let Some(at) = scan::special(padded, copied)
+            && at < text.len()
+        {
+            if at > copied {
+                self.out.push_str(&text[copied..at]);
+            }
+            match padded[at] {
                 b'"' => self.out.push_str("\\\""),
                 b'\\' => self.out.push_str("\\\\"),
                 b'\n' => self.out.push_str("\\n"),
@@ -112,9 +137,9 @@ impl Writer {
                 0x0c => self.out.push_str("\\f"),
                 control => _ = write!(self.out, "\\u{control:04x}"),
             }
-            rest = &rest[at + 1..];
+            copied = at + 1;
         }
-        self.out.push_str(rest);
+        self.out.push_str(&text[copied..]);
         self.out.push('"');
     }
 }
@@ -123,12 +148,16 @@ impl Value {
     /// The value as an event's data.
     pub(crate) fn to_data(&self, bytes_max: usize) -> Result<String, Overflow> {
         let mut writer = Writer {
-            out: String::with_capacity(128),
+            out: String::with_capacity(DATA_BYTES_USUAL),
             bytes_max,
             levels_max: LEVELS_MAX,
             copies: true,
         };
-        writer.value(self, 0).map(|()| writer.out)
+        writer.value(self, 0)?;
+
+        // An event can have thousands of outputs.
+        writer.out.shrink_to_fit();
+        Ok(writer.out)
     }
 
     /// The result of jq's `tojson`, cut off with `...` if it is longer than `bytes_max`.

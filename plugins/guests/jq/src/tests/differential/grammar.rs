@@ -1,4 +1,4 @@
-//! Generates cases from `grammar.txt`.
+//! Generates text from a grammar, and cases from `grammar.txt`, which describes the format.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -6,9 +6,13 @@ use std::sync::LazyLock;
 use fastrand::Rng;
 
 /// The alternatives of each rule: those that end the recursion, and the others.
-static RULES: LazyLock<BTreeMap<&str, [Vec<&str>; 2]>> = LazyLock::new(|| {
-    let (mut rules, mut name) = (BTreeMap::<_, [Vec<_>; 2]>::new(), "");
-    let lines = include_str!("grammar.txt").lines();
+pub(crate) type Rules = BTreeMap<&'static str, [Vec<&'static str>; 2]>;
+
+static RULES: LazyLock<Rules> = LazyLock::new(|| parse_rules(include_str!("grammar.txt")));
+
+pub(crate) fn parse_rules(grammar: &'static str) -> Rules {
+    let (mut rules, mut name) = (Rules::new(), "");
+    let lines = grammar.lines();
     for line in lines.filter(|it| !it.is_empty() && !it.starts_with('#')) {
         match line.split_at(2) {
             ("= ", alternatives) => {
@@ -21,30 +25,28 @@ static RULES: LazyLock<BTreeMap<&str, [Vec<&str>; 2]>> = LazyLock::new(|| {
         }
     }
     rules
-});
+}
 
 /// The rules for values of one type. One can stand in for another, which provokes errors.
 const TYPED: [&str; 6] = ["any", "number", "string", "boolean", "array", "object"];
 
 /// An expression and its input.
-pub(super) struct Case {
-    pub(super) expression: String,
-    pub(super) input: String,
+pub(crate) struct Case {
+    pub(crate) expression: String,
+    pub(crate) input: String,
     /// Whether it has a generated pattern, which can be invalid or unsupported.
-    pub(super) may_be_refused: bool,
+    pub(crate) may_be_refused: bool,
 }
 
-struct Generator {
-    random: Rng,
+pub(crate) struct Generator {
+    rules: &'static Rules,
+    pub(crate) random: Rng,
     has_pattern: bool,
 }
 
 impl Case {
-    pub(super) fn new(seed: u64) -> Self {
-        let mut generator = Generator {
-            random: Rng::with_seed(seed),
-            has_pattern: false,
-        };
+    pub(crate) fn new(seed: u64) -> Self {
+        let mut generator = Generator::new(&RULES, seed);
         let depth = generator.random.u32(2..=4);
         Self {
             expression: generator.expand("case", depth + 1),
@@ -55,13 +57,21 @@ impl Case {
 }
 
 impl Generator {
-    fn expand(&mut self, mut rule: &str, depth: u32) -> String {
+    pub(crate) fn new(rules: &'static Rules, seed: u64) -> Self {
+        Self {
+            rules,
+            random: Rng::with_seed(seed),
+            has_pattern: false,
+        }
+    }
+
+    pub(crate) fn expand(&mut self, mut rule: &str, depth: u32) -> String {
         let is_typed = TYPED.contains(&rule);
         if is_typed && self.random.u32(..15) == 0 {
             rule = TYPED[self.random.usize(..TYPED.len())];
         }
         self.has_pattern |= rule == "pattern";
-        let [leaves, branches] = RULES.get(rule).expect(rule);
+        let [leaves, branches] = self.rules.get(rule).expect(rule);
         let ends = branches.is_empty() || depth == 0 || self.random.u32(..4) == 0;
         let alternatives = if ends && !leaves.is_empty() {
             leaves

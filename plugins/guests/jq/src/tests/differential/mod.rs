@@ -3,7 +3,7 @@
 //! `tests/run jq-cases` installs the program and runs this. `JQ` is its path, `JQ_CASES` the number of
 //! cases, and `JQ_SEED` the seed of the first.
 
-mod grammar;
+pub(super) mod grammar;
 
 use std::env;
 use std::process::Command;
@@ -11,7 +11,7 @@ use std::process::Command;
 use millrace_plugin::Payload;
 
 use self::grammar::Case;
-use super::{configure, event};
+use super::{configure, event, setting};
 use crate::value::Value;
 
 /// Cases in one run of `jq`.
@@ -81,7 +81,6 @@ fn agree(left: &Value, right: &Value) -> bool {
 #[test]
 #[ignore = "needs jq 1.8: tests/run jq-cases"]
 fn generated_cases_agree_with_jq() {
-    let setting = |name, default| env::var(name).map_or(default, |it| it.parse().expect(name));
     let (first, count): (u64, u64) = (setting("JQ_SEED", 0), setting("JQ_CASES", 2000));
     let cases: Vec<_> = (first..first + count).map(Case::new).collect();
     let (mut with_values, mut refused, mut differences) = (0, 0, Vec::new());
