@@ -4,7 +4,9 @@
 /**
  * @typedef {object} NativeJson The functions of `native.wit` for JSON.
  * @property {(bytes: Uint8Array, event: number) => string | null} decodeJson
- * @property {(text: string, event: number, hasInfinities: boolean) => Uint8Array?} encodeJson
+ * @property {(text: string, event: number) => Uint8Array?} encodeJson
+ * @property {(text: string, event: number, hasInfinities: boolean, path: string) => Uint8Array?}
+ *   encodeJsonAt
  * @property {() => void} forgetJson
  */
 
@@ -18,8 +20,8 @@ let native;
 let eventNumber = 0;
 
 /** @param {NativeJson} functions */
-export function useNativeJson({ decodeJson, encodeJson, forgetJson }) {
-  native = { decodeJson, encodeJson, forgetJson };
+export function useNativeJson({ decodeJson, encodeJson, encodeJsonAt, forgetJson }) {
+  native = { decodeJson, encodeJson, encodeJsonAt, forgetJson };
 }
 
 /** The numbers that are read from now on, until the first event, keep their digits for good. */
@@ -33,6 +35,8 @@ export function beginEvent() {
   eventNumber++;
 }
 
+export const currentEvent = () => eventNumber;
+
 /**
  * Decodes JSON, and remembers its digits. Returns nothing for invalid UTF-8, and in Node.js.
  * @param {Uint8Array} bytes
@@ -45,17 +49,22 @@ export function decodeJson(bytes) {
 /**
  * Encodes a value as JSON, with the digits that its numbers were read with.
  * @param {unknown} value
+ * @param {string} [path] Where the value will stand in a document, as a JSON array.
  */
-export function encodeJson(value) {
+export function encodeJson(value, path) {
   const text = JSON.stringify(value) ?? '';
   if (!native) return encoder.encode(text);
 
-  const bytes = native.encodeJson(text, eventNumber, false);
+  const bytes =
+    path === undefined
+      ? native.encodeJson(text, eventNumber)
+      : native.encodeJsonAt(text, eventNumber, false, path);
   if (bytes) return bytes;
 
   // A replacer is slow, so it runs only after a number such as 1e400 was read.
   const withInfinities = JSON.stringify(value, keepInfinity) ?? '';
-  return /** @type {Uint8Array} */ (native.encodeJson(withInfinities, eventNumber, true));
+  const restored = native.encodeJsonAt(withInfinities, eventNumber, true, path ?? '[]');
+  return /** @type {Uint8Array} */ (restored);
 }
 
 /**

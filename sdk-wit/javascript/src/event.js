@@ -1,3 +1,4 @@
+import { toDocument } from './document.js';
 import { Reject } from './index.js';
 import { decoder, read as readJson } from './json.js';
 
@@ -45,6 +46,16 @@ export class Event {
 
   json() {
     return valid(readJson, this.body);
+  }
+
+  document() {
+    const { body } = this;
+    const data = body && toDocument(body);
+    if (data) return data;
+
+    // The parser says what is wrong.
+    this.json();
+    throw new Reject('invalid_data', 'the data is not JSON', '/data');
   }
 
   object() {

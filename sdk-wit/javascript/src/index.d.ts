@@ -33,6 +33,34 @@ export interface Event {
   json(): any;
   /** The same for data that has to be an object. */
   object(): Record<string, any>;
+  /** A copy of the data, checked like `json()`, to read and edit without parsing all of it. */
+  document(): Document;
+}
+
+/** Member names and array indexes, such as `['items', 0]`. A negative index counts from the end. */
+export type Path = readonly (string | number)[];
+
+export type JsonType = 'object' | 'array' | 'string' | 'number' | 'boolean' | 'null';
+
+/**
+ * JSON data, which an output takes as its `data`. Of members with the same name the last one
+ * counts. An edit drops the others along its path, and keeps all other bytes.
+ */
+export interface Document {
+  /** A parsed copy of the value at `path`, or `undefined` if there is none. */
+  get<Value = any>(path: Path): Value | undefined;
+  /** Whether there is a value at `path`, which may be `null`. */
+  has(path: Path): boolean;
+  /** The JSON type of the value at `path`, or `undefined` if there is none. */
+  typeOf(path: Path): JsonType | undefined;
+  /**
+   * Sets the value at `path`, and creates missing parents. An array's length appends to it. Rejects
+   * the event (`invalid_data`) if a parent has another type than the path needs, or an index is out
+   * of range.
+   */
+  set(path: Path, value: unknown): void;
+  /** Removes the value at `path`, if there is one. Later elements of an array move up. */
+  remove(path: Path): void;
 }
 
 /** What becomes of an event. What is left out stays as it is. */

@@ -2,6 +2,7 @@
 // would crash the engine later.
 /// <reference lib="es2024.string" />
 import { numberText } from './digits.js';
+import { Document } from './document.js';
 import { written } from './json.js';
 
 /** @import { Change, Output } from './index.js' */
@@ -11,6 +12,12 @@ const encoder = new TextEncoder();
 
 const JSON_TYPE = /^[^;]*[/+]json\s*(;|$)/i;
 const OUTPUT_FIELDS = ['data', 'attributes', 'to', 'delayMs'];
+
+/**
+ * Shared by all records, to save allocations.
+ * @type {readonly never[]}
+ */
+const NONE = Object.freeze([]);
 
 /** @param {unknown} value */
 export const wellFormed = (value) => String(value).toWellFormed();
@@ -77,13 +84,37 @@ export function outputs(results, mediaType) {
   // Iterators, callbacks and spreads would each cost the engine more than the work itself.
   const records = [];
   for (let index = 0; index < results.length; index++) {
-    const result = fields(results[index], OUTPUT_FIELDS, 'an output');
-    const to = result.to == null ? [] : destinations(result.to);
-    const delayMs = result.delayMs == null ? null : toDelay(result.delayMs);
-    const { payload, attributes } = change(result, mediaType);
-    records[index] = { to, delayMs, payload, attributes };
+    const result = results[index];
+    records[index] = documentRecord(result, mediaType) ?? outputRecord(result, mediaType);
   }
   return records;
+}
+
+/**
+ * Converts the usual result of an edit, `{ data: document }`, for which the general checks would
+ * cost as much as the edit. Returns nothing for other results.
+ * @param {any} result
+ * @param {MediaType} mediaType
+ */
+function documentRecord(result, mediaType) {
+  if (result?.constructor !== Object || !(result.data instanceof Document)) return undefined;
+  if (mediaType != null && mediaType !== 'application/json') return undefined;
+  if (Object.keys(result).length !== 1) return undefined;
+
+  const payload = { tag: 'replaced', val: Document.bytesOf(result.data) };
+  return { to: NONE, delayMs: null, payload, attributes: NONE };
+}
+
+/**
+ * @param {Output} result
+ * @param {MediaType} mediaType
+ */
+function outputRecord(result, mediaType) {
+  fields(result, OUTPUT_FIELDS, 'an output');
+  const to = result.to == null ? NONE : destinations(result.to);
+  const delayMs = result.delayMs == null ? null : toDelay(result.delayMs);
+  const { payload, attributes } = change(result, mediaType);
+  return { to, delayMs, payload, attributes };
 }
 
 /** @param {number} ms */
@@ -101,7 +132,8 @@ function toDelay(ms) {
  * @param {MediaType} mediaType The input event's `datacontenttype`.
  */
 export function change({ data, attributes }, mediaType) {
-  const dataType = data === undefined ? 'Undefined' : typeName(data);
+  const isDocument = data instanceof Document;
+  const dataType = data === undefined || isDocument ? 'Object' : typeName(data);
   if (dataType === 'Promise' || dataType === 'Map' || dataType === 'Set') {
     throw new TypeError(`data must have a JSON form, but is of type ${dataType}`);
   }
@@ -117,7 +149,7 @@ export function change({ data, attributes }, mediaType) {
   if (typeof data === 'string' && !isJson) val = encoder.encode(data);
   else if (dataType !== 'Object') val = asBytes(data);
   if (!val) {
-    val = written(data);
+    val = isDocument ? Document.bytesOf(data) : written(data);
     if (!isJson && !typeEdit) edits.push({ name: 'datacontenttype', value: 'application/json' });
   }
   return { payload: { tag: 'replaced', val }, attributes: edits };

@@ -5,6 +5,7 @@ import { write } from 'millrace:plugin/log@0.1.0';
 // Comes first, since other modules create encoders while they load.
 import './text.js';
 import { useNativeJson } from './digits.js';
+import { useNativePaths } from './document.js';
 import './random.js';
 import { logLines, setLineTable } from './stack.js';
 import { useNativeCodec } from './utf8.js';
@@ -23,6 +24,7 @@ export function finishBuild(lineTable) {
   setLineTable(lineTable);
   useNativeCodec(native);
   useNativeJson(native);
+  useNativePaths(native);
 }
 
 /**

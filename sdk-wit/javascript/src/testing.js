@@ -5,9 +5,13 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { HarnessLoop, inTurn } from './async/harness.js';
 import { andThen, component, hasLookups, hasTimers, isAsync, methodOf } from './component.js';
+import { useNativePaths } from './document.js';
 import { read, written } from './json.js';
+import { nativePaths } from './native-in-node.js';
 import { Store, Timers } from './store.js';
 import { Tables } from './tables.js';
+
+useNativePaths(nativePaths);
 
 /** The answers, in the form that the files with cases have. */
 const ANSWERS = {
@@ -167,7 +171,7 @@ function data({ data, data_base64: binary, datacontenttype: type = 'application/
 
 function output({ to, payload, attributes, delayMs }) {
   const edits = Object.fromEntries(attributes.map(({ name, value }) => [name, value]));
-  const answer = { to, attributes: edits };
+  const answer = { to: [...to], attributes: edits };
   if (payload.tag === 'replaced') answer.data = json(new TextDecoder().decode(payload.val));
   if (delayMs !== null) answer.delay_ms = Number(delayMs);
   return answer;

@@ -7,6 +7,7 @@ component of it, and `millrace_plugin.testing` runs it in tests.
 
 from . import lookups
 from .answer import SAME, Change, Output
+from .document import Document
 from .event import Event
 from .failure import Problem, Reject, Retry
 from .plugin import (
@@ -27,6 +28,7 @@ __all__ = [
     "Admission",
     "Change",
     "Description",
+    "Document",
     "Event",
     "Filter",
     "Migrating",

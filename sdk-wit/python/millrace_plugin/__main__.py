@@ -18,6 +18,10 @@ from .plugin import Migrating, Plugin
 SDK = Path(__file__).resolve().parents[1]
 WIT = SDK.parent / "wit"
 
+EXTENSION = "_millrace_splice.cpython-314-wasm32-wasi.so"
+"""The name of `splice.wasm` in the build folder. componentize-py links each file with this suffix,
+and would find one in the SDK by several paths."""
+
 APP = """\
 import os
 import sys
@@ -92,6 +96,7 @@ def main(module: str = "plugin", target: str = "plugin.wasm") -> None:
     with TemporaryDirectory() as folder:
         app = APP.format(module=plugin.__module__, name=plugin.__name__)
         Path(folder, "millrace_app.py").write_text(app)
+        shutil.copyfile(Path(__file__).with_name("splice.wasm"), Path(folder, EXTENSION))
         declared = declarations(Path("requirements.txt"))
         Path(folder, DECLARATIONS_FILE).write_text(json.dumps(declared))
         wit = Path(folder, "wit")

@@ -9,6 +9,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from . import jsontext
+from .document import Document
 
 if TYPE_CHECKING:
     from uuid import UUID
@@ -17,6 +18,14 @@ SAME: Any = object()
 """In place of data: the event keeps its own."""
 
 AttributeValue = str | int | float | bool | date | time | Decimal | None
+
+EncodedChange = tuple[bytes | None, dict[str, str | None]]
+"""New data or `None`, and attributes. Tuples cost each event much less than dataclasses."""
+
+EncodedOutput = tuple[list[str], EncodedChange, int | None]
+"""Destinations, change and delay."""
+
+USUAL_MEDIA_TYPES = (None, "application/json")
 
 JSON_TYPE = re.compile(r"[^;]*[/+]json\s*(;|$)", re.IGNORECASE)
 
@@ -42,6 +51,20 @@ class Output(Change):
     delay_ms: int | None = None
     """Milliseconds after which receivers see the event."""
 
+    def __init__(
+        self,
+        data: Any = SAME,
+        attributes: Mapping[str, "AttributeValue | UUID"] | None = None,
+        to: Sequence[str] = (),
+        delay_ms: int | None = None,
+    ) -> None:
+        # The generated method of a frozen dataclass makes a slow call for each field.
+        fields = self.__dict__
+        fields["data"] = data
+        fields["attributes"] = {} if attributes is None else attributes
+        fields["to"] = to
+        fields["delay_ms"] = delay_ms
+
 
 def written(data: Any) -> bytes:
     """Data as bytes."""
@@ -50,30 +73,39 @@ def written(data: Any) -> bytes:
     return jsontext.write(data)
 
 
-def encoded(change: Change, media_type: str | None) -> Change:
+def encoded(change: Change, media_type: str | None) -> EncodedChange:
     """A change with its data as bytes and its attributes as text. `media_type` is the event's.
 
     A value of the wrong type must raise here, since it would crash the interpreter later.
     """
-    attributes = {text(name): attribute(name, one) for name, one in change.attributes.items()}
     data = change.data
-    if data is SAME or isinstance(data, bytes | bytearray | memoryview):
-        return Change(data if data is SAME else bytes(data), attributes)
+    if type(data) is Document and not change.attributes and media_type in USUAL_MEDIA_TYPES:
+        return data._json, {}
+
+    attributes = {text(name): attribute(name, one) for name, one in change.attributes.items()}
+    if data is SAME:
+        return None, attributes
+    if isinstance(data, (bytes, bytearray, memoryview)):
+        return bytes(data), attributes
+
     media_type = attributes.get("datacontenttype", media_type)
-    if media_type is not None and not JSON_TYPE.match(media_type):
+    if not (media_type in USUAL_MEDIA_TYPES or JSON_TYPE.match(media_type or "")):
         if isinstance(data, str):
-            return Change(data.encode(), attributes)
+            return data.encode(), attributes
         attributes.setdefault("datacontenttype", "application/json")
-    return Change(written(data), attributes)
+    return jsontext.write(data), attributes
 
 
-def encoded_output(output: Output, media_type: str | None) -> Output:
+def encoded_output(output: Output, media_type: str | None) -> EncodedOutput:
     """As `encoded`, for an output."""
     change = encoded(output, media_type)
+    if output.delay_ms is None and output.to == ():
+        return [], change, None
+
     delay_ms = None if output.delay_ms is None else math.ceil(output.delay_ms)
     if delay_ms is not None and not 0 <= delay_ms < 1 << 64:
         raise ValueError(f"delay_ms must be a number from 0 on, but is {output.delay_ms}")
-    return Output(change.data, change.attributes, destinations(output.to), delay_ms)
+    return destinations(output.to), change, delay_ms
 
 
 def destinations(names: Iterable[str]) -> list[str]:
@@ -87,7 +119,7 @@ def attribute(name: str, value: object) -> str | None:
         return None
     if isinstance(value, bool):
         return str(value).lower()
-    if isinstance(value, str | int | float):
+    if isinstance(value, (str, int, float)):
         return text(value)
     if (usual := jsontext.usual_text(value)) is not None:
         return usual
@@ -96,4 +128,6 @@ def attribute(name: str, value: object) -> str | None:
 
 def text(value: object) -> str:
     """A value as a string without lone surrogates."""
+    if type(value) is str and value.isascii():
+        return value
     return (value if isinstance(value, str) else str(value)).encode(errors="replace").decode()

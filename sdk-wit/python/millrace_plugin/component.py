@@ -13,10 +13,12 @@ from wit_world.imports import insecure
 from wit_world.imports import types as wit
 
 from . import causes, entropy
-from .answer import SAME, Change, Output, text
+from .answer import EncodedChange, EncodedOutput, text
 from .failure import Problem, Reject, Retry
 from .instance import METHODS, Forms, Instance, has_timers, kind_of
 from .plugin import Admission, Filter, Migrating, Plugin, Router, Stateful, Transform
+
+SAME_PAYLOAD = wit.Payload_Same()
 
 
 def component(plugin: type[Plugin]) -> type:
@@ -52,18 +54,19 @@ def component(plugin: type[Plugin]) -> type:
             raise
         return wit.Wishes(list(instance.wishes.attributes), instance.wishes.body)
 
-    def decide(handed: Any) -> Any:
-        entropy.generator.seed()
-        try:
-            return Ok(instance.decide(handed))
-        except (Reject, Retry) as failure:
-            return Err(told(kind, failure))
-
     def decide_all(_: object, batch: list[Any]) -> list[Any]:
-        return [decide(handed) for handed in batch]
+        results = []
+        for handed in batch:
+            if entropy.generator.is_seeded:
+                entropy.generator.seed()
+            try:
+                results.append(Ok(instance.decide(handed)))
+            except (Reject, Retry) as failure:
+                results.append(Err(told(kind, failure)))
+        return results
 
     def handle(_: object, handed: Any) -> Any:
-        result = decide(handed)
+        [result] = decide_all(_, [handed])
         if isinstance(result, Err):
             raise result
         return result.value
@@ -89,14 +92,18 @@ def told(kind: type[Plugin], failure: Reject | Retry) -> Any:
     return wit.Failure_Retry(reason) if isinstance(failure, Retry) else wit.Failure_Reject(reason)
 
 
-def changed(change: Change) -> tuple[Any, list[Any]]:
-    same = change.data is SAME
-    payload = wit.Payload_Same() if same else wit.Payload_Replaced(change.data)
-    return payload, [wit.AttributeEdit(*edit) for edit in change.attributes.items()]
+def changed(change: EncodedChange) -> tuple[Any, list[Any]]:
+    data, attributes = change
+    payload = SAME_PAYLOAD if data is None else wit.Payload_Replaced(data)
+    return payload, [wit.AttributeEdit(*edit) for edit in attributes.items()] if attributes else []
 
 
-def told_outputs(outputs: Iterable[Output]) -> list[Any]:
-    return [wit.Output(list(one.to), *changed(one), one.delay_ms) for one in outputs]
+def told_outputs(outputs: Iterable[EncodedOutput]) -> list[Any]:
+    records = []
+    for to, change, delay_ms in outputs:
+        payload, edits = changed(change)
+        records.append(wit.Output(to, payload, edits, delay_ms))
+    return records
 
 
 FORMS: Forms = {

@@ -9,16 +9,16 @@ from typing import Any
 class EventRandom(random.Random):
     """Seeds itself on first use, so that events that need no random numbers cost nothing."""
 
-    _is_seeded = False
+    is_seeded = False
 
     def seed(self, a: Any = None, version: int = 2) -> None:
-        self._is_seeded = a is not None
+        self.is_seeded = a is not None
         self.gauss_next = None
-        if self._is_seeded:
+        if self.is_seeded:
             super().seed(a, version)
 
     def _ensure_seed(self) -> None:
-        if not self._is_seeded:
+        if not self.is_seeded:
             self.seed(int.from_bytes(os.urandom(16)))
 
     def random(self) -> float:
@@ -34,7 +34,7 @@ class EventRandom(random.Random):
         return super().getstate()
 
     def setstate(self, state: tuple[Any, ...]) -> None:
-        self._is_seeded = True
+        self.is_seeded = True
         super().setstate(state)
 
 

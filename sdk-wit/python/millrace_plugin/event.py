@@ -1,9 +1,11 @@
 """What a plugin sees of an event."""
 
 from datetime import datetime, timezone
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Protocol
 
 from . import jsontext
+from .document import Document, splice
 from .failure import Reject
 
 if TYPE_CHECKING:
@@ -30,7 +32,13 @@ class Event:
 
     def __init__(self, wishes: "Wishes", handed: Handed) -> None:
         self._wishes, self._handed = wishes, handed
-        self.attributes = Attributes(zip(wishes.attributes, handed.attributes))
+        if wishes.attributes:
+            self.attributes = Attributes(zip(wishes.attributes, handed.attributes))
+
+    @cached_property
+    def attributes(self) -> Attributes:
+        """The attributes that the plugin wishes for. Without any, they are rarely needed."""
+        return Attributes()
 
     @property
     def accepted_at(self) -> datetime:
@@ -56,6 +64,16 @@ class Event:
             return jsontext.parse(self.text())
         except ValueError as error:
             raise Reject("invalid_data", str(error), "/data") from error
+
+    def document(self) -> Document:
+        """A copy of the data, checked like `json`, to read and edit without parsing all of it."""
+        body = self.body
+        if body is not None and splice.is_valid(body):
+            return Document(body)
+
+        # The parser says what is wrong, except that it accepts these numbers.
+        self.json()
+        raise Reject("invalid_data", "JSON has no NaN or Infinity", "/data")
 
     def object(self) -> dict[str, Any]:
         """The same for data that has to be an object."""

@@ -2,8 +2,7 @@
 
 import logging
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from . import causes, jsontext, lookups
@@ -31,6 +30,9 @@ TIMER_TYPE = "millrace.timer"
 
 WISHES_MAX = 64
 """The most attributes that a plugin may wish for."""
+
+PASSED_ON = (Reject, Retry, MemoryError)
+"""What `rejection` is not for. Other events may have used up the memory: the broker finds out."""
 
 
 def kind_of(plugin: type[Plugin]) -> type[Plugin]:
@@ -75,30 +77,31 @@ class Instance:
         self._media_type_at = names.index("datacontenttype") if "datacontenttype" in names else None
         self._plugin, self._kind, self.wishes = made, kind, Wishes(names, bool(made.wishes.body))
         self._decide, self._form = getattr(made, METHODS[kind]), forms[kind]
-        self._state = [State(store, timers)] if kind is Stateful else []
+        self._state = State(store, timers)
 
     def decide(self, handed: Handed) -> Any:
         """The answer for one event. Raises `Reject` or `Retry`."""
         self._begin_call()
-        with failures():
-            event, key = Event(self._plugin.wishes, handed), self._timer_key(handed)
+        try:
+            event = Event(self._plugin.wishes, handed)
+            key = None if self._timer_at is None else timer_key(handed, *self._timer_at)
             if key is not None and isinstance(self._plugin, Stateful):
-                result: Any = self._plugin.on_timer(key, event, *self._state)
+                result: Any = self._plugin.on_timer(key, event, self._state)
+            elif self._kind is Stateful:
+                result = self._decide(event, self._state)
             else:
-                result = self._decide(event, *self._state)
+                result = self._decide(event)
             at = self._media_type_at
             return self._form(self._encoded(result, None if at is None else handed.attributes[at]))
+        except PASSED_ON:
+            raise
+        except Exception as error:
+            raise rejection(error) from error
 
     def _begin_call(self) -> None:
         # A test can have several instances, each with its own lookups.
         lookups.source = self._lookup_source
         jsontext.forget_unused_numbers()
-
-    def _timer_key(self, handed: Handed) -> str | None:
-        if self._timer_at is None:
-            return None
-        kind, subject = (handed.attributes[at] for at in self._timer_at)
-        return subject if kind == TIMER_TYPE else None
 
     def _encoded(self, result: Any, media_type: str | None) -> Any:
         if self._kind is Filter:
@@ -112,7 +115,7 @@ class Instance:
                     "raise Reject to refuse an event"
                 )
             return None if result is None else encoded(result, media_type)
-        if isinstance(result, Mapping | str | bytes):
+        if type(result) is not list and isinstance(result, Mapping | str | bytes):
             raise TypeError(f"the outputs must be a list, not a {type(result).__name__}")
         return [encoded_output(output, media_type) for output in result]
 
@@ -120,25 +123,25 @@ class Instance:
         """Makes the state of what another version remembers. Raises `Reject` or `Retry`."""
         assert isinstance(self._plugin, Migrating), "it has no `migrate`"
         self._begin_call()
-        with failures():
+        try:
             for entry in old:
                 value = jsontext.parse(entry.value)
-                self._plugin.migrate(OldEntry(entry.key, value, entry.ttl_ms), *self._state)
+                self._plugin.migrate(OldEntry(entry.key, value, entry.ttl_ms), self._state)
+        except PASSED_ON:
+            raise
+        except Exception as error:
+            raise rejection(error) from error
 
 
-@contextmanager
-def failures() -> Iterator[None]:
-    """Rejects what a plugin is called for when it raises neither `Reject` nor `Retry`."""
-    try:
-        yield
-    except (Reject, Retry):
-        raise
-    except MemoryError:
-        # That may be the fault of other events. The broker finds that out.
-        raise
-    except Exception as error:
-        log.exception("a plugin raised what is neither Reject nor Retry")
-        detail = f"{type(error).__name__}: {error}"
-        if sys.platform == "wasi" and (cause := causes.at_event(error)):
-            detail += f"; {cause}"
-        raise Reject("uncaught_error", detail) from error
+def timer_key(handed: Handed, type_at: int, subject_at: int) -> str | None:
+    """Returns the timer's key if the event is a timer."""
+    return handed.attributes[subject_at] if handed.attributes[type_at] == TIMER_TYPE else None
+
+
+def rejection(error: Exception) -> Reject:
+    """Logs an exception that a plugin has not caught, and returns the failure of its event."""
+    log.error("a plugin raised what is neither Reject nor Retry", exc_info=error)
+    detail = f"{type(error).__name__}: {error}"
+    if sys.platform == "wasi" and (cause := causes.at_event(error)):
+        detail += f"; {cause}"
+    return Reject("uncaught_error", detail)

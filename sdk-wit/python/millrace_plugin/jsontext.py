@@ -9,6 +9,7 @@ import re
 import sys
 from datetime import date, time
 from decimal import Decimal
+from json.encoder import encode_basestring
 from typing import Any
 
 EXACT_DIGITS = 15
@@ -31,6 +32,15 @@ class NegativeZero(int):
 
     def __deepcopy__(self, _memo: object) -> "NegativeZero":
         return self
+
+
+class Unparsed:
+    """Valid JSON text, which `write` takes in place of a value."""
+
+    __slots__ = ("_json",)
+
+    def __init__(self, text: bytes) -> None:
+        self._json = text
 
 
 def _parse_float(text: str) -> float:
@@ -128,6 +138,9 @@ class Encoder(json.JSONEncoder):
         return value
 
     def default(self, value: object) -> Any:
+        if isinstance(value, Unparsed):
+            return self.mark_numbers(parse(value._json))
+
         text = usual_text(value)
         if text is None:
             return super().default(value)
@@ -140,6 +153,15 @@ class Encoder(json.JSONEncoder):
 
 def write(data: Any, marker: str = "<#>") -> bytes:
     """Returns compact JSON in UTF-8. Raises `TypeError` for a value that has no JSON form."""
+    if isinstance(data, Unparsed):
+        return data._json
+
+    # Setting up the encoder costs much more than writing a single value.
+    if type(data) is str:
+        return encode_basestring(data).encode("utf-8", "backslashreplace")
+    if type(data) is int:
+        return b"%d" % data
+
     encoder = Encoder(marker)
     text = encoder.encode(encoder.mark_numbers(data) if _sources else data)
 

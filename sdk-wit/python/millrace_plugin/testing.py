@@ -11,7 +11,7 @@ from typing import Any
 from unittest import TestCase
 
 from . import jsontext
-from .answer import SAME, Change, Output, written
+from .answer import EncodedChange, EncodedOutput, written
 from .event import Handed
 from .failure import Reject, Retry
 from .inline_lookups import InlineLookups, denials
@@ -142,22 +142,24 @@ def data(event: dict[str, Any]) -> bytes | None:
     return value.encode() if isinstance(value, str) and not is_json else written(value)
 
 
-def changed(change: Change) -> dict[str, Any]:
-    answer: dict[str, Any] = {"to": [], "attributes": dict(change.attributes)}
-    if change.data is not SAME:
+def changed(change: EncodedChange) -> dict[str, Any]:
+    data, attributes = change
+    answer: dict[str, Any] = {"to": [], "attributes": attributes}
+    if data is not None:
         try:
-            answer["data"] = jsontext.parse(change.data)
+            answer["data"] = jsontext.parse(data)
         except ValueError:
-            answer["data"] = change.data.decode(errors="replace")
+            answer["data"] = data.decode(errors="replace")
     return answer
 
 
-def output(one: Output) -> dict[str, Any]:
-    delay = {} if one.delay_ms is None else {"delay_ms": one.delay_ms}
-    return changed(one) | {"to": list(one.to)} | delay
+def output(one: EncodedOutput) -> dict[str, Any]:
+    to, change, delay_ms = one
+    delay = {} if delay_ms is None else {"delay_ms": delay_ms}
+    return changed(change) | {"to": to} | delay
 
 
-def delivered(outputs: Iterable[Output]) -> dict[str, Any]:
+def delivered(outputs: Iterable[EncodedOutput]) -> dict[str, Any]:
     return {"outputs": [output(one) for one in outputs]}
 
 

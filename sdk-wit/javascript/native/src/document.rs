@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use paths::unescape;
+
 use crate::tokens::{Token, Tokens};
 
 /// A double keeps every decimal number with this many significant digits.
@@ -234,23 +236,6 @@ fn text_hash(text: &[u8]) -> u64 {
         hash = mix(hash, unit.into());
     }
     hash
-}
-
-/// Reads the code unit of an escape sequence whose backslash has been passed.
-fn unescape(units: &mut impl Iterator<Item = u32>) -> Option<u32> {
-    let character = match char::from_u32(units.next()?)? {
-        'u' => {
-            let add_digit = |sum, unit| Some(sum * 16 + char::from_u32(unit)?.to_digit(16)?);
-            return units.take(4).try_fold(0, add_digit);
-        }
-        'b' => '\x08',
-        'f' => '\x0c',
-        'n' => '\n',
-        'r' => '\r',
-        't' => '\t',
-        other => other,
-    };
-    Some(character.into())
 }
 
 /// A collision can only exchange the digits of equal doubles, so a cheap hash is enough.

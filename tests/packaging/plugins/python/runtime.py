@@ -10,9 +10,10 @@ from pathlib import Path
 from pkgutil import get_data, iter_modules
 from random import randrange
 
+import document_property
 import rules
 from country import Country
-from millrace_plugin import Reject
+from millrace_plugin import Reject, document, splice
 
 
 def zone():
@@ -64,6 +65,20 @@ def failure(action):
     except ImportError as error:
         return str(error)
 
+
+def compare_splicing():
+    """Checks that the extension module edits documents as its counterpart for tests does."""
+    extension = document.splice
+    results = [document_property.check(seed) for seed in range(200)]
+
+    document.splice = splice
+    for seed, texts in enumerate(results):
+        assert document_property.check(seed) == texts, seed
+    document.splice = extension
+
+
+# The build runs this in the sandbox's interpreter, which needs no compilation by the broker.
+compare_splicing()
 
 CHECKS = {
     "strptime": lambda: datetime.strptime("3 March 2026", "%d %B %Y").date(),

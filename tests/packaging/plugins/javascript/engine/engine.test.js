@@ -114,6 +114,29 @@ test('changed and computed numbers get no foreign digits', async () => {
   assert.equal(next.answer.outputs[0].data, '{"a":1}');
 });
 
+test('numbers that are read from a document keep their digits', async () => {
+  const parties = `{"from":{"id":${A}},"to":{"id":${B}}}`;
+  const edits = [
+    [`{ "id": ${A}, "s": 1, "p": 1.0 }`, "data.remove(['s'])", `{ "id": ${A}, "p": 1.0 }`],
+    [`{"id":${A}}`, "data.set(['key'], data.get(['id']))", `{"id":${A},"key":${A}}`],
+    ['{"p":1.50}', "data.set(['a', 'p'], data.get(['p']))", '{"p":1.50,"a":{"p":1.50}}'],
+    ['{"w":1.0}', "data.set(['n'], data.get(['w']) * 1)", '{"w":1.0,"n":1}'],
+    ['{"a":1e400}', "data.set(['a'], data.get(['a']))", JSON.stringify('{"a":1e400}')],
+    ['{"p":1.50}', "data = { p: data.get(['p']) }", '{"p":1.50}'],
+    [parties, 'data = { order: data }', `{"order":${parties}}`],
+    [
+      parties,
+      "data = { to: { id: data.get(['to', 'id']) }, from: { id: data.get(['from', 'id']) } }",
+      `{"to":{"id":${B}},"from":{"id":${A}}}`,
+    ],
+  ];
+  for (const [input, edit, expected] of edits) {
+    const expression = `(data => (${edit}, data))(event.document())`;
+    assert.equal(await evaluate(expression, input), expected, edit);
+  }
+  assert.equal((await evaluate('event.document()', '{"a":1')).reject.code, 'invalid_data');
+});
+
 test('ids with the same double stay with their items', async () => {
   const parties = `{"from":{"id":${A}},"to":{"id":${B}}}`;
   const nested = (id, sku) => `{"sku":"${sku}","ref":{"ids":[${id},${C}]}}`;
