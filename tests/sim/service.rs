@@ -119,7 +119,11 @@ impl Router for Plugins {
         Box::pin(async { Ok(admitted) })
     }
 
-    fn inspect(&self, _: Bytes) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {
+    fn inspect(
+        &self,
+        _: millrace_model::Account,
+        _: Bytes,
+    ) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {
         Box::pin(async { Err(InvalidComponent::Overloaded) })
     }
 

@@ -16,7 +16,7 @@ use millrace_model::router::{
     Admitted, ConfigureError, Cost, Inspection, InvalidComponent, MigrateRequest, Migrated, Plan,
     PlanError, PlanRequest, PlanScope, TopicRules,
 };
-use millrace_model::{BoxFuture, Fault, Router, TopicId, limit};
+use millrace_model::{Account, BoxFuture, Fault, Router, TopicId, limit};
 
 use crate::admission;
 use crate::call::binding::Binding;
@@ -27,6 +27,7 @@ use crate::call::shared::Shared;
 use crate::compile::compiler::{Compiler, digest};
 use crate::compile::components::Components;
 use crate::compile::jobs::CompileError;
+use crate::compile::key::ComponentKey;
 use crate::compile::lookups::LoadedLookups;
 use crate::compile::prepared::Prepared;
 use crate::compile::process::Compilation;
@@ -114,21 +115,28 @@ impl Host {
         })
     }
 
-    async fn inspect_component(&self, component: Bytes) -> Result<Inspection, InvalidComponent> {
+    async fn inspect_component(
+        &self,
+        account: Account,
+        component: Bytes,
+    ) -> Result<Inspection, InvalidComponent> {
         let limit = self.shared.sandbox.limits.component_bytes_max as u64;
         let bytes = component.len() as u64;
         if bytes > limit {
             return Err(InvalidComponent::TooLarge { bytes, limit });
         }
         let digest = digest(component.clone()).await.map_err(refused)?;
+        let key = ComponentKey { digest, account };
         let compiler = &self.shared.compiler;
-        let (shape, compiled) = compiler.upload(&digest, component).await.map_err(refused)?;
-        let inspected = inspect(&self.shared, shape, &compiled, digest.clone()).await;
+        let (shape, compiled) = compiler.upload(&key, component).await.map_err(refused)?;
+        let inspected = inspect(&self.shared, shape, &compiled, key.digest.clone()).await;
         inspected.map_err(|error| match error {
             InspectError::Busy => InvalidComponent::Overloaded,
             InspectError::Invalid(why) => {
-                if !self.prepared.is_stored(&digest) {
-                    compiler.forget(&digest);
+                for name in key.names() {
+                    if !self.prepared.is_stored(&name) {
+                        compiler.forget(&name);
+                    }
                 }
                 InvalidComponent::Invalid(why)
             }
@@ -148,10 +156,8 @@ impl Host {
         destinations: Vec<String>,
     ) -> Result<Wishes, ConfigureError> {
         let compiler = &self.shared.compiler;
-        if let Err(error) = compiler
-            .load_patiently(&version.digest, version.bytes)
-            .await
-        {
+        let key = ComponentKey::of(&version);
+        if let Err(error) = compiler.load_patiently(&key, version.bytes).await {
             let why = format!("{}@{}: {error}", version.name, version.version);
             return Err(ConfigureError::Unavailable(why));
         }
@@ -194,7 +200,8 @@ fn refused(error: CompileError) -> InvalidComponent {
 impl LocalPlugins for Host {
     fn lacks(&self, digest: &str) -> bool {
         let lacks_key = self.shared.lookups.lacks_sealing_key(digest);
-        lacks_key.unwrap_or_else(|| self.prepared.lacks(&self.shared.compiler, digest))
+        let compiler = &self.shared.compiler;
+        lacks_key.unwrap_or_else(|| self.prepared.lacks(compiler, &compiler.catalog(), digest))
     }
 
     fn is_loading(&self, catalog: &Catalog) -> bool {
@@ -235,8 +242,12 @@ impl Router for Host {
         Box::pin(async move { admission::measure(&self.shared, &self.routes, &request).await })
     }
 
-    fn inspect(&self, component: Bytes) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {
-        Box::pin(self.inspect_component(component))
+    fn inspect(
+        &self,
+        account: Account,
+        component: Bytes,
+    ) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {
+        Box::pin(self.inspect_component(account, component))
     }
 
     fn configure(

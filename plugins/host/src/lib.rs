@@ -37,7 +37,7 @@ mod runtime;
 
 pub use compile::child::compile_plugin;
 pub use compile::components::Components;
-pub use compile::process::Compilation;
+pub use compile::process::{Compilation, Sharing};
 pub use host::Host;
 pub use limits::Limits;
 pub use observe::log_ring::LogRing;

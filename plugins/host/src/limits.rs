@@ -97,6 +97,11 @@ pub struct Limits {
     pub artifact_bytes_max: u64,
     /// Bytes of compiled components on disk. Above it, the oldest unused ones are deleted first.
     pub cache_bytes_max: u64,
+    /// Largest function cache of one account, in bytes. It counts towards `cache_bytes_max`.
+    pub function_cache_bytes_max: usize,
+    /// Smallest component that uses the function cache, in bytes. A smaller one is compiled in
+    /// about the time that reading and writing a full cache takes.
+    pub function_cache_component_bytes_min: usize,
     /// Longest wait for a plugin that is being compiled, after which events are refused.
     pub load_wait_max: Duration,
     /// Lines of log that one call may write.
@@ -171,6 +176,8 @@ impl Default for Limits {
             function_flow_max: 8_000_000,
             artifact_bytes_max: 256 << 20,
             cache_bytes_max: 4 << 30,
+            function_cache_bytes_max: 128 << 20,
+            function_cache_component_bytes_min: 512 << 10,
             load_wait_max: Duration::from_secs(10),
             node_plans_bytes_max: 256 << 20,
             log_lines_max: 100,

@@ -8,13 +8,14 @@ use regex::Regex;
 use super::{relative, sources};
 
 /// The product's code that starts processes, the harness, and other workspaces.
-const MAY_START_PROCESSES: [&str; 10] = [
+const MAY_START_PROCESSES: [&str; 11] = [
     "broker/cli/src/input/credentials.rs",
     "broker/cli/src/authoring/cargo.rs",
     "broker/cli/src/authoring/go.rs",
     "broker/cli/src/authoring/project.rs",
     "broker/cli/src/client/process.rs",
     "broker/platform/src/portable.rs",
+    "broker/server/build.rs",
     "plugins/guests/",
     "plugins/host/src/compile/process.rs",
     "tests/rivals/",

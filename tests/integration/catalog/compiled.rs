@@ -1,5 +1,8 @@
 //! Compiled plugins outlive the process that compiled them.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::time::Duration;
 
 use millrace_tests::{Broker, Client, Cluster, Setting};
@@ -61,7 +64,7 @@ fn many_plugin_versions_run_at_once_after_a_restart_or_when_they_are_compiled_ag
 /// A node that has lost its compiled plugins says what it waits for.
 fn compiles_before_it_is_ready(broker: &mut Broker) {
     broker.kill();
-    std::fs::remove_dir_all(broker.data().join("compiled")).expect("it is there");
+    fs::remove_dir_all(broker.data().join("compiled")).expect("it is there");
     broker.skip_plugin_cache();
     broker.spawn();
     broker.try_listen().expect("it starts");
@@ -155,4 +158,65 @@ fn a_change_waits_for_every_node_to_compile_its_plugin_or_reports_the_timeout() 
         .log()
         .contains("before every node has compiled");
     assert!(compiled == [1; 3] || gave_up, "{compiled:?}");
+}
+
+/// Starts a broker as a user does, with this cache directory.
+fn start_with_user_cache(cache: &Path) -> Broker {
+    Broker::start_with(|broker| {
+        broker.skip_plugin_cache();
+        broker.set("XDG_CACHE_HOME", cache.to_str().unwrap());
+    })
+}
+
+fn use_shipped_plugin(broker: &Broker) {
+    let client = broker.client();
+    topic(&client, "t");
+    queue(&client, "q");
+    let rules = json!({"rules": [{"action": "remove", "paths": ["/card"]}]});
+    let plugin = json!({"name": "field-redactor", "version": "1.0.0", "config": rules});
+    let config = json!({"plugin": plugin, "to": {"queue": "q"}});
+    subscribe(&client, "t", "s", &config);
+}
+
+/// Returns the compiled components in the user's cache, with the times of their last use.
+fn cached_components(cache: &Path) -> Vec<std::time::SystemTime> {
+    let entries = fs::read_dir(cache.join("millrace/compiled")).unwrap();
+    let mut entries = Vec::from_iter(entries.flatten());
+    entries.retain(|entry| entry.file_name().to_string_lossy().ends_with(".cwasm"));
+    let used_at = |entry: &fs::DirEntry| entry.metadata().unwrap().modified().unwrap();
+    entries.iter().map(used_at).collect()
+}
+
+#[test]
+fn brokers_of_one_user_share_only_shipped_plugins_and_only_in_a_private_folder() {
+    let cache = tempfile::tempdir().unwrap();
+    let first = start_with_user_cache(cache.path());
+    use_shipped_plugin(&first);
+    upload_version(&first.client(), "p", "1", &shipped("country")).expect(201);
+    let stored = cached_components(cache.path());
+    assert_eq!(stored.len(), 1);
+
+    use_shipped_plugin(&start_with_user_cache(cache.path()));
+    let reused = cached_components(cache.path());
+    assert!(reused.len() == 1 && reused > stored);
+
+    let folder = cache.path().join("millrace/compiled");
+    fs::set_permissions(folder, fs::Permissions::from_mode(0o777)).unwrap();
+    use_shipped_plugin(&start_with_user_cache(cache.path()));
+    assert_eq!(cached_components(cache.path()), reused);
+}
+
+#[test]
+fn a_home_inside_the_data_directory_gets_no_cache() {
+    let top = tempfile::tempdir().unwrap();
+    let data = top.path().join("data");
+    let home = top.path().join("home");
+    std::os::unix::fs::symlink(&data, &home).unwrap();
+
+    let _broker = Broker::start_with(|broker| {
+        broker.keep_data_in(data.clone());
+        broker.skip_plugin_cache();
+        broker.set("XDG_CACHE_HOME", home.join(".cache").to_str().unwrap());
+    });
+    assert!(data.join("compiled").exists() && !data.join(".cache").exists());
 }

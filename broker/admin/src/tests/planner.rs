@@ -107,7 +107,11 @@ impl Router for TestPlanner {
         Box::pin(async { Ok(tried) })
     }
 
-    fn inspect(&self, component: Bytes) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {
+    fn inspect(
+        &self,
+        _: millrace_model::Account,
+        component: Bytes,
+    ) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {
         Box::pin(async move {
             if !component.starts_with(b"\0asm\x0d") {
                 return Err(InvalidComponent::Invalid("not a component".to_owned()));

@@ -1,4 +1,4 @@
-//! Finds the folder in which temporary brokers keep compiled plugins for later runs.
+//! Finds the folder in which a user's brokers keep compiled plugins for later runs.
 
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
@@ -11,17 +11,11 @@ use crate::failure;
 /// The internal environment variable that passes the cache folder to a temporary broker.
 pub const VARIABLE: &str = "MILLRACE_COMPILED_PLUGINS";
 
-/// Returns the folder in the user's cache directory, or notes why it cannot be used.
+const STICKY: u32 = 0o1000;
+
+/// Returns the folder for a temporary broker, or notes why it cannot be used.
 pub(super) fn folder() -> Option<PathBuf> {
-    let named = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let cache = named.filter(|path| path.is_absolute());
-    let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache")))?;
-    let folder = cache.join("millrace/compiled");
-
-    // Without a writable home, as in many containers, there is nothing to report.
-    let mut builder = fs::DirBuilder::new();
-    builder.recursive(true).mode(0o700).create(&folder).ok()?;
-
+    let folder = create(path()?)?;
     if let Err(why) = check_private(&folder) {
         failure::note(&format!("compiled plugins are not cached: {why}"));
         return None;
@@ -29,11 +23,55 @@ pub(super) fn folder() -> Option<PathBuf> {
     Some(folder)
 }
 
+/// Returns the folder for a broker with this data directory, if the user has one.
+///
+/// # Errors
+/// When other users can write to it.
+pub fn for_broker(data: &Path) -> Result<Option<PathBuf>> {
+    // A service's home is often its data directory, which must stay free of other files.
+    let data = data.canonicalize()?;
+    let outside = path().filter(|path| {
+        let base = existing_ancestor(path);
+        base.is_some_and(|base| !base.starts_with(&data))
+    });
+
+    let Some(folder) = outside.and_then(create) else {
+        return Ok(None);
+    };
+    check_private(&folder)?;
+    Ok(Some(folder))
+}
+
+fn path() -> Option<PathBuf> {
+    let named = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
+    let cache = named.filter(|path| path.is_absolute());
+    let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache")))?;
+    Some(cache.join("millrace/compiled"))
+}
+
+/// Creates the folder. Without a writable home, as in many containers, there is nothing to report.
+fn create(folder: PathBuf) -> Option<PathBuf> {
+    // Under `sudo`, the home can be another user's, who could not use a `.cache` of root.
+    let base = fs::metadata(existing_ancestor(&folder)?).ok()?;
+    let is_foreign = base.uid() != rustix::process::geteuid().as_raw();
+    if is_foreign && base.mode() & STICKY == 0 && !folder.exists() {
+        return None;
+    }
+
+    let mut builder = fs::DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(&folder).ok()?;
+    Some(folder)
+}
+
+/// Returns the real path of `path`, or of its nearest parent that exists.
+fn existing_ancestor(path: &Path) -> Option<PathBuf> {
+    path.ancestors().find_map(|path| path.canonicalize().ok())
+}
+
 /// Fails if another user can write to the folder or replace it, and so plant native code there.
 fn check_private(folder: &Path) -> Result<()> {
     const GROUP_WRITES: u32 = 0o020;
     const OTHERS_WRITE: u32 = 0o002;
-    const STICKY: u32 = 0o1000;
 
     let user = rustix::process::geteuid().as_raw();
     let folder = folder.canonicalize()?;

@@ -59,10 +59,15 @@ pub trait Router: Send + Sync + 'static {
     }
 
     /// Compiles a component and reads its description, in a sandbox. Bounded in time and memory.
+    /// The compilation may reuse the code of the earlier uploads of `account`.
     ///
     /// # Errors
     /// [`InvalidComponent`] with the reason.
-    fn inspect(&self, component: Bytes) -> BoxFuture<'_, Result<Inspection, InvalidComponent>>;
+    fn inspect(
+        &self,
+        account: crate::Account,
+        component: Bytes,
+    ) -> BoxFuture<'_, Result<Inspection, InvalidComponent>>;
 
     /// Configures the plugin version with `binding`, as for a subscription that declares
     /// `destinations` ([`crate::config::subscription::Destinations::names`]). Returns the parts of

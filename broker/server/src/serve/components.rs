@@ -56,6 +56,11 @@ impl Components for StoredComponents {
         })
     }
 
+    fn is_shipped(&self, digest: &str) -> bool {
+        let mut shipped = shipped::plugins().iter();
+        shipped.any(|plugin| plugin.version.digest == digest)
+    }
+
     fn catalog(&self) -> Arc<Catalog> {
         self.log.catalog()
     }

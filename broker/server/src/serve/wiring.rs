@@ -14,7 +14,7 @@ use millrace_link::Links;
 use millrace_model::observe::board::StatsRegistry;
 use millrace_model::observe::push_status::PushStatus;
 use millrace_model::{FormatVersion, ReplicatedLog};
-use millrace_plugin_host::{Compilation, Host, Limits, LogRing, ScoreBoard};
+use millrace_plugin_host::{Compilation, Host, Limits, LogRing, ScoreBoard, Sharing};
 use millrace_push::{Mailer, NotificationSender, Outgoing, Pusher};
 use millrace_service::{Backtests, Clock, Entropy, Ports, Service, Supervisor};
 use millrace_trust::{PluginKeys, Tokens};
@@ -223,17 +223,30 @@ fn sandbox(
     log: Arc<LogRing>,
     scores: Arc<ScoreBoard>,
 ) -> anyhow::Result<Arc<Host>> {
+    let (shared_folder, sharing) = match std::env::var_os(plugin_cache::VARIABLE) {
+        Some(folder) => (Some(PathBuf::from(folder)), Sharing::All),
+        None => (user_cache(&config.data), Sharing::Shipped),
+    };
     let compilation = Compilation {
         program: millrace_platform::own_executable()?,
         arguments: vec![COMPILE_PLUGIN.to_owned()],
         folder: config.data.join("compiled"),
-        shared_folder: std::env::var_os(plugin_cache::VARIABLE).map(PathBuf::from),
+        shared_folder,
+        sharing,
         cores: crate::runtime::cores(),
     };
     let threads = crate::runtime::workers(config.threads);
     let limits = Limits::for_node(threads, config.plugin_memory_bytes_max);
     let host = Host::new(limits, components, &compilation, log, scores)?;
     Ok(Arc::new(host))
+}
+
+/// Returns the per-user cache directory for shipped plugins, or `None` if it is unusable.
+fn user_cache(data: &Path) -> Option<PathBuf> {
+    plugin_cache::for_broker(data).unwrap_or_else(|error| {
+        tracing::info!(%error, "compiled plugins are not shared");
+        None
+    })
 }
 
 /// The ways in which clients can show who they are, and whether only clients of this machine reach

@@ -344,8 +344,12 @@ impl Router for AccountScope {
         self.router.measure_admission(request)
     }
 
-    fn inspect(&self, component: Bytes) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {
-        self.router.inspect(component)
+    fn inspect(
+        &self,
+        account: Account,
+        component: Bytes,
+    ) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {
+        self.router.inspect(account, component)
     }
 
     fn configure(

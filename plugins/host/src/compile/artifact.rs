@@ -64,10 +64,21 @@ impl Seal {
         Some(artifact)
     }
 
-    fn hash(&self, name: &str, artifact: &[u8]) -> blake3::Hash {
+    /// Starts the tag of the file `name`, whose bytes are then added in pieces.
+    pub(crate) fn tagger(&self, name: &str) -> blake3::Hasher {
         let mut hasher = blake3::Hasher::new_keyed(&self.secret);
         // A name contains no zero byte, so the hashed input is unambiguous.
-        hasher.update(name.as_bytes()).update(&[0]).update(artifact);
-        hasher.finalize()
+        hasher.update(name.as_bytes()).update(&[0]);
+        hasher
+    }
+
+    /// Derives a secret with which another process can seal the file `name`, and no other.
+    pub(crate) fn delegate(&self, name: &str) -> [u8; blake3::KEY_LEN] {
+        let material = self.tag(name, &[]);
+        blake3::derive_key("millrace 2027-01 secret of one cache file", &material)
+    }
+
+    fn hash(&self, name: &str, artifact: &[u8]) -> blake3::Hash {
+        self.tagger(name).update(artifact).finalize()
     }
 }

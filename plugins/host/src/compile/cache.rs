@@ -1,4 +1,6 @@
 //! [`Cache`]: compiled components on disk, so that each is compiled once per node.
+//!
+//! A `digest` here is any of the names that [`crate::compile::key::ComponentKey`] derives.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -90,6 +92,22 @@ impl Cache {
     /// it.
     pub(crate) fn has(&self, digest: &str) -> bool {
         self.path(digest).exists()
+    }
+
+    /// Whether some account has private code for the component with this digest.
+    pub(crate) fn has_private(&self, digest: &str) -> bool {
+        let common = self.name(digest);
+        let prefix = format!("{}-", file_stem(digest));
+        let mut entries = fs::read_dir(&self.folder).into_iter().flatten().flatten();
+        entries.any(|entry| {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            name.starts_with(&prefix) && name != common
+        })
+    }
+
+    /// Returns the path and the secret of the file `name`, for a process that seals it itself.
+    pub(crate) fn delegate(&self, name: &str) -> (PathBuf, [u8; blake3::KEY_LEN]) {
+        (self.folder.join(name), self.seal.delegate(name))
     }
 
     /// Loads the component with this digest. Reading and checking the file blocks for milliseconds.
@@ -221,13 +239,16 @@ impl Cache {
 
     /// The name of the file, which also identifies the engine.
     pub(crate) fn name(&self, digest: &str) -> String {
-        let digest = digest.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-        format!("{digest}{}", self.ending())
+        format!("{}{}", file_stem(digest), self.ending())
     }
 
     fn ending(&self) -> String {
         format!("-{}.{COMPILED}", self.engine)
     }
+}
+
+fn file_stem(digest: &str) -> String {
+    digest.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-")
 }
 
 /// Makes `folder` private to this user. A folder of another user is not trusted, and is deleted

@@ -7,10 +7,11 @@
 use std::fs::OpenOptions;
 use std::io::{self, Read, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 
 use rustix::process::{Resource, Rlimit, getrlimit, nice, setrlimit};
 
+use crate::compile::functions::FunctionCache;
 use crate::compile::request::{CompileRequest, REQUEST_BYTES_MAX, code};
 use crate::runtime::engine;
 
@@ -56,8 +57,9 @@ fn work() -> io::Result<Result<(), String>> {
     let component = component()?;
     has_component.send(()).map_err(io::Error::other)?;
 
-    let engine =
-        engine::compiling(&request.form).map_err(|error| io::Error::other(format!("{error:#}")))?;
+    let functions = request.functions.map(FunctionCache::open).map(Arc::new);
+    let engine = engine::compiling(&request.form, functions.clone().map(|cache| cache as _))
+        .map_err(|error| io::Error::other(format!("{error:#}")))?;
     let compiled = match engine.precompile_component(&component) {
         Ok(compiled) => compiled,
         Err(error) => return Ok(Err(format!("not a valid component: {error:#}"))),
@@ -75,6 +77,11 @@ fn work() -> io::Result<Result<(), String>> {
         .mode(0o600)
         .open(&request.output)?;
     output.write_all(&compiled)?;
+
+    if let Some(functions) = functions {
+        // Without the file, the next compilation only takes longer.
+        let _ = functions.save();
+    }
     Ok(Ok(()))
 }
 

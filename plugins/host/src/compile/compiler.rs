@@ -2,12 +2,12 @@
 //! wait for it.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
+use millrace_model::Catalog;
 use millrace_model::base::condition::STILL_COMPILING;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -15,11 +15,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::compile::cache::{Cache, CacheLookup};
 use crate::compile::components::Components;
 use crate::compile::jobs::{CompileError, Jobs, Outcome};
+use crate::compile::key::ComponentKey;
 use crate::compile::loaded::Loaded;
 use crate::compile::priority::CompileQueue;
-use crate::compile::process::{Compilation, CompilerProcess, ProcessError};
+use crate::compile::process::{Compilation, ProcessError};
+use crate::compile::producer::{Order, Producer};
 use crate::compile::shape::Shape;
-use crate::compile::shared::SharedCache;
 use crate::observe::stats::CompilerStats;
 use crate::runtime::compiled::Compiled;
 use crate::runtime::sandbox::Sandbox;
@@ -41,9 +42,8 @@ pub(crate) enum Source {
 pub(crate) struct Compiler {
     sandbox: Arc<Sandbox>,
     components: Arc<dyn Components>,
-    process: CompilerProcess,
+    producer: Producer,
     cache: Arc<Cache>,
-    shared: Option<Arc<SharedCache>>,
     loaded: Loaded,
     jobs: Jobs,
     /// Limits the shape check to one upload at a time.
@@ -66,10 +66,11 @@ impl Compiler {
         compilation: &Compilation,
     ) -> std::io::Result<Self> {
         let limits = &sandbox.limits;
+        let cache = Arc::new(Cache::open(&compilation.folder, &sandbox.engine, limits)?);
+        let form = sandbox.form.clone();
         Ok(Self {
-            process: CompilerProcess::new(compilation, sandbox.form.clone(), limits),
-            cache: Arc::new(Cache::open(&compilation.folder, &sandbox.engine, limits)?),
-            shared: compilation.shared_folder.as_deref().and_then(open_shared),
+            producer: Producer::new(compilation, form, Arc::clone(limits), Arc::clone(&cache)),
+            cache,
             loaded: Loaded::new(limits.compiled_max),
             jobs: Jobs::default(),
             reading: Semaphore::new(1),
@@ -90,7 +91,7 @@ impl Compiler {
     /// [`CompileError`] when it is not a valid plugin, or too many uploads are waiting.
     pub(crate) async fn upload(
         self: &Arc<Self>,
-        digest: &str,
+        key: &ComponentKey,
         bytes: Bytes,
     ) -> Result<(Shape, Arc<Compiled>), CompileError> {
         let shape = self.shape(bytes.clone()).await?;
@@ -101,9 +102,9 @@ impl Compiler {
             bytes,
             _place: Arc::new(place),
         };
-        let compiled = self.get(digest, &source, self.timeout()).await;
+        let compiled = self.get(key, &source, self.timeout()).await;
         if matches!(compiled, Err(CompileError::Invalid(_))) {
-            self.cache.remove(digest);
+            key.names().iter().for_each(|name| self.cache.remove(name));
         }
         Ok((shape, compiled?))
     }
@@ -115,11 +116,11 @@ impl Compiler {
     /// [`CompileError`]; compiling goes on even if the caller stops waiting.
     pub(crate) async fn load(
         self: &Arc<Self>,
-        digest: &str,
+        key: &ComponentKey,
         bytes: u64,
     ) -> Result<Arc<Compiled>, CompileError> {
         let patience = self.sandbox.limits.load_wait_max;
-        self.get(digest, &Source::Stored(bytes), patience).await
+        self.get(key, &Source::Stored(bytes), patience).await
     }
 
     /// Loads a version for a change of configuration, which waits as long as an upload does.
@@ -128,11 +129,11 @@ impl Compiler {
     /// As [`Self::load`].
     pub(crate) async fn load_patiently(
         self: &Arc<Self>,
-        digest: &str,
+        key: &ComponentKey,
         bytes: u64,
     ) -> Result<(), CompileError> {
         let source = Source::Stored(bytes);
-        self.get(digest, &source, self.timeout()).await.map(drop)
+        self.get(key, &source, self.timeout()).await.map(drop)
     }
 
     /// A component may pass through both lanes, and may have to wait for others.
@@ -146,25 +147,30 @@ impl Compiler {
     /// [`CompileError`].
     pub(crate) async fn prepare(
         self: &Arc<Self>,
-        digest: &str,
+        key: &ComponentKey,
         bytes: u64,
         bound: bool,
     ) -> Result<(), CompileError> {
         let source = Source::Stored(bytes);
         if bound {
-            return self.get(digest, &source, Duration::MAX).await.map(drop);
+            return self.get(key, &source, Duration::MAX).await.map(drop);
         }
-        self.compiled(digest, &source, Duration::MAX).await
+        self.compiled(key, &source, Duration::MAX).await
+    }
+
+    /// Returns the node's current catalog.
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.components.catalog()
     }
 
     /// Whether the folder has the component.
-    pub(crate) fn is_on_disk(&self, digest: &str) -> bool {
-        self.cache.has(digest)
+    pub(crate) fn is_on_disk(&self, key: &ComponentKey) -> bool {
+        key.names().iter().any(|name| self.cache.has(name))
     }
 
     /// Whether the component can be instantiated at once.
-    pub(crate) fn has(&self, digest: &str) -> bool {
-        self.loaded.has(digest)
+    pub(crate) fn has(&self, key: &ComponentKey) -> bool {
+        key.names().iter().any(|name| self.loaded.has(name))
     }
 
     /// Sets the bound components, which are evicted last from memory and disk.
@@ -181,10 +187,10 @@ impl Compiler {
         let _ = tokio::task::spawn_blocking(move || cache.retain(&digests)).await;
     }
 
-    /// Removes a component from memory and disk.
-    pub(crate) fn forget(&self, digest: &str) {
-        self.loaded.remove(digest);
-        self.cache.remove(digest);
+    /// Removes the code with this name from memory and disk.
+    pub(crate) fn forget(&self, name: &str) {
+        self.loaded.remove(name);
+        self.cache.remove(name);
     }
 
     async fn shape(&self, bytes: Bytes) -> Result<Shape, CompileError> {
@@ -198,23 +204,34 @@ impl Compiler {
 
     async fn get(
         self: &Arc<Self>,
-        digest: &str,
+        key: &ComponentKey,
         source: &Source,
         patience: Duration,
     ) -> Result<Arc<Compiled>, CompileError> {
         // Twice, since the file on disk may be corrupt.
         for _ in 0..2 {
-            if let Some(compiled) = self.loaded.get(digest, || self.read(digest)).await? {
+            if let Some(compiled) = self.find(key).await? {
                 return Ok(compiled);
             }
-            self.compiled(digest, source, patience).await?;
+            self.compiled(key, source, patience).await?;
         }
-        match self.loaded.get(digest, || self.read(digest)).await? {
+        match self.find(key).await? {
             Some(compiled) => Ok(compiled),
             None => Err(CompileError::Unavailable(
                 "the compiled component disappeared from the disk cache".into(),
             )),
         }
+    }
+
+    /// Loads the compiled component for the key's account from memory, falling back to disk.
+    async fn find(&self, key: &ComponentKey) -> Result<Option<Arc<Compiled>>, CompileError> {
+        let names = key.names();
+        let in_memory = names.iter().find(|name| self.loaded.has(name));
+        let Some(name) = in_memory.or_else(|| names.iter().find(|name| self.cache.has(name)))
+        else {
+            return Ok(None);
+        };
+        self.loaded.get(name, || self.read(name)).await
     }
 
     /// Reads the component from disk, if it is there and intact.
@@ -244,15 +261,16 @@ impl Compiler {
     /// Waits until the folder has the component.
     async fn compiled(
         self: &Arc<Self>,
-        digest: &str,
+        key: &ComponentKey,
         source: &Source,
         patience: Duration,
     ) -> Result<(), CompileError> {
-        let job = self.jobs.join(digest, || {
+        let name = key.private();
+        let job = self.jobs.join(&name, || {
             let compiler = Arc::clone(self);
-            let digest = digest.to_owned();
+            let key = key.clone();
             let source = source.clone();
-            async move { compiler.work(&digest, source).await }
+            async move { compiler.work(&key, source).await }
         });
         match tokio::time::timeout(patience, job).await {
             Ok(outcome) => outcome,
@@ -263,9 +281,10 @@ impl Compiler {
     }
 
     /// One compilation, from the queue to the folder.
-    async fn work(&self, digest: &str, source: Source) -> Outcome {
+    async fn work(&self, key: &ComponentKey, source: Source) -> Outcome {
         let began = std::time::Instant::now();
-        let done = self.compile(digest, &source).await;
+        let done = self.compile(key, &source).await;
+        let digest = &key.digest;
         let seconds = began.elapsed().as_secs_f64();
         self.stats.compiled(done.is_ok(), began.elapsed());
         match &done {
@@ -275,7 +294,7 @@ impl Compiler {
         done
     }
 
-    async fn compile(&self, digest: &str, source: &Source) -> Outcome {
+    async fn compile(&self, key: &ComponentKey, source: &Source) -> Outcome {
         let limits = &self.sandbox.limits;
         let bytes = match source {
             Source::Upload { bytes, .. } => bytes.len() as u64,
@@ -283,65 +302,30 @@ impl Compiler {
         };
         if bytes <= limits.small_component_bytes_max as u64 {
             let time = limits.small_compile_time_max;
-            match self.in_lane(&self.small, digest, source, time).await? {
+            match self.in_lane(&self.small, key, source, time).await? {
                 Err(ProcessError::TimedOut) => {}
                 done => return outcome(done, time),
             }
         }
         let time = limits.compile_time_max;
-        outcome(self.in_lane(&self.large, digest, source, time).await?, time)
+        outcome(self.in_lane(&self.large, key, source, time).await?, time)
     }
 
     async fn in_lane(
         &self,
         lane: &CompileQueue,
-        digest: &str,
+        key: &ComponentKey,
         source: &Source,
         time: Duration,
     ) -> Result<Result<(), ProcessError>, CompileError> {
         let _turn = lane.turn(matches!(source, Source::Upload { .. })).await;
-        let component = self.component(digest, source).await?;
-        let part = self.cache.part();
-        if let Err(error) = self.fetch_or_compile(digest, &component, &part, time).await {
-            // The process may have left a partial file.
-            let _ = tokio::fs::remove_file(&part).await;
-            return Ok(Err(error));
-        }
-
-        let cache = Arc::clone(&self.cache);
-        let digest = digest.to_owned();
-        let taken = run_blocking(move || cache.take(&part, &digest)).await?;
-        Ok(taken.map_err(|error| {
-            ProcessError::Failed(format!("failed to store the compiled component: {error}"))
-        }))
-    }
-
-    /// Writes the compiled component to `output`, from the shared cache if that has it.
-    async fn fetch_or_compile(
-        &self,
-        digest: &str,
-        component: &[u8],
-        output: &Path,
-        time: Duration,
-    ) -> Result<(), ProcessError> {
-        let Some(shared) = &self.shared else {
-            return self.process.compile(component, output, time).await;
+        let order = Order {
+            key,
+            component: &self.component(&key.digest, source).await?,
+            is_shipped: self.components.is_shipped(&key.digest),
+            time,
         };
-        let name = self.cache.name(digest);
-        let _lock = shared.lock(&name).await;
-
-        let owned = || (Arc::clone(shared), name.clone(), output.to_owned());
-        let (cache, entry, path) = owned();
-        if let Ok(Ok(())) = run_blocking(move || cache.fetch(&entry, &path)).await {
-            return Ok(());
-        }
-
-        self.process.compile(component, output, time).await?;
-        let (cache, entry, path) = owned();
-        if let Ok(Err(error)) = run_blocking(move || cache.store(&entry, &path)).await {
-            tracing::debug!(%error, "failed to share a compiled component");
-        }
-        Ok(())
+        Ok(self.producer.produce(&order).await)
     }
 
     async fn component(&self, digest: &str, source: &Source) -> Result<Bytes, CompileError> {
@@ -355,16 +339,6 @@ impl Compiler {
         } else {
             let why = format!("the stored component does not match the digest {digest}");
             Err(CompileError::Unavailable(why))
-        }
-    }
-}
-
-fn open_shared(folder: &Path) -> Option<Arc<SharedCache>> {
-    match SharedCache::open(folder) {
-        Ok(cache) => Some(Arc::new(cache)),
-        Err(error) => {
-            tracing::info!(folder = %folder.display(), %error, "compiled plugins are not shared");
-            None
         }
     }
 }

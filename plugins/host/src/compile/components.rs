@@ -14,6 +14,9 @@ pub trait Components: Send + Sync + 'static {
     /// A message that says why they are unavailable.
     fn component(&self, digest: &str) -> BoxFuture<'_, Result<Bytes, String>>;
 
+    /// Whether the component with this digest is part of the binary.
+    fn is_shipped(&self, digest: &str) -> bool;
+
     /// The node's current catalog. A stage finds its lookups there, because a secret that is sealed
     /// again gets another digest while the stage stays as it is.
     fn catalog(&self) -> Arc<Catalog>;

@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use millrace_model::Account;
 use millrace_model::catalog::Catalog;
 use millrace_model::config::plugin::PluginVersion;
 use parking_lot::Mutex;
 
 use crate::compile::compiler::Compiler;
 use crate::compile::jobs::CompileError;
+use crate::compile::key::ComponentKey;
 use crate::compile::lookups::LoadedLookups;
 
 /// The compilation status of the catalog's versions.
@@ -20,19 +22,20 @@ pub(crate) struct Prepared {
     was_ready: AtomicBool,
 }
 
+/// Versions are listed by [`ComponentKey::private`], which names the component and its account.
 #[derive(Default)]
 struct Known {
-    /// The digests in the last complete catalog.
+    /// The names of all files that belong to the last complete catalog.
     stored: Option<BTreeSet<String>>,
-    /// Digests of stored versions that cannot be compiled here. Readiness does not wait for them.
+    /// Stored versions that cannot be compiled here. Readiness does not wait for them.
     failed: BTreeSet<String>,
-    /// Digests of unbound versions that were compiled ahead, or found on disk. If the folder evicts
-    /// such a version, it is compiled on demand: compiling ahead again would evict the next one.
+    /// Unbound versions that were compiled ahead, or found on disk. If the folder evicts such a
+    /// version, it is compiled on demand: compiling ahead again would evict the next one.
     precompiled: BTreeSet<String>,
 }
 
-/// Stored versions by digest.
-type Versions<'t> = BTreeMap<&'t str, &'t Arc<PluginVersion>>;
+/// Stored versions by [`ComponentKey::private`].
+type Versions<'t> = BTreeMap<String, &'t Arc<PluginVersion>>;
 
 impl Prepared {
     /// See [`crate::Host::prepare`].
@@ -43,7 +46,8 @@ impl Prepared {
         is_whole: bool,
     ) -> bool {
         let bound = bound(catalog);
-        compiler.bind(bound.keys().copied().map(str::to_owned).collect());
+        let keys = bound.values().map(|version| ComponentKey::of(version));
+        compiler.bind(keys.flat_map(|key| key.names()).collect());
         if is_whole {
             self.forget_deleted(compiler, catalog).await;
         }
@@ -54,7 +58,7 @@ impl Prepared {
         let loose = catalog
             .plugins
             .values()
-            .filter(|version| !bound.contains_key(&*version.digest));
+            .filter(|version| !bound.contains_key(&ComponentKey::of(version).private()));
         is_left | self.bring_one(compiler, loose).await
     }
 
@@ -71,10 +75,10 @@ impl Prepared {
         }
         let known = self.known.lock();
         let loading: Vec<String> = bound(catalog)
-            .values()
-            .filter(|version| !known.failed.contains(&version.digest))
-            .filter(|version| !compiler.has(&version.digest))
-            .map(|version| {
+            .into_iter()
+            .filter(|(name, _)| !known.failed.contains(name))
+            .filter(|(_, version)| !compiler.has(&ComponentKey::of(version)))
+            .map(|(_, version)| {
                 format!(
                     "the plugin {}@{} is being loaded",
                     version.name, version.version
@@ -87,20 +91,35 @@ impl Prepared {
         loading
     }
 
-    /// Whether a component has neither been compiled here nor failed to compile.
-    pub(crate) fn lacks(&self, compiler: &Compiler, digest: &str) -> bool {
+    /// Whether a component has neither been compiled here nor failed to compile, for some account
+    /// that has stored it.
+    pub(crate) fn lacks(&self, compiler: &Compiler, catalog: &Catalog, digest: &str) -> bool {
+        let stored = catalog.plugins.values();
+        let stored = stored.filter(|version| version.digest == digest);
+        let mut keys = Vec::from_iter(stored.map(|version| ComponentKey::of(version)));
+        if keys.is_empty() {
+            // This node has not applied the upload yet.
+            keys.push(ComponentKey {
+                digest: digest.to_owned(),
+                account: Account::DEFAULT,
+            });
+        }
+
         let known = self.known.lock();
-        let is_done = known.failed.contains(digest) || known.precompiled.contains(digest);
-        !is_done && !compiler.has(digest) && !compiler.is_on_disk(digest)
+        keys.iter().any(|key| {
+            let name = key.private();
+            let is_done = known.failed.contains(&name) || known.precompiled.contains(&name);
+            !is_done && !compiler.has(key) && !compiler.is_on_disk(key)
+        })
     }
 
-    /// Whether a component with this digest is in the catalog.
-    pub(crate) fn is_stored(&self, digest: &str) -> bool {
+    /// Whether the code with this name belongs to a version in the catalog.
+    pub(crate) fn is_stored(&self, name: &str) -> bool {
         let known = self.known.lock();
         known
             .stored
             .as_ref()
-            .is_some_and(|stored| stored.contains(digest))
+            .is_some_and(|stored| stored.contains(name))
     }
 
     /// Compiles the first of these versions that was never on disk. Returns whether there may be
@@ -113,7 +132,7 @@ impl Prepared {
         // All versions are checked first, because the compilation may evict some of them.
         let mut first = None;
         for version in versions {
-            if self.is_missing(compiler, &version.digest) {
+            if self.is_missing(compiler, &ComponentKey::of(version)) {
                 first = first.or(Some(version));
             }
         }
@@ -121,21 +140,23 @@ impl Prepared {
             return false;
         };
         if self.bring(compiler, version, false).await {
-            self.known.lock().precompiled.insert(version.digest.clone());
+            let name = ComponentKey::of(version).private();
+            self.known.lock().precompiled.insert(name);
         }
         true
     }
 
     /// Whether a version that is not bound is still to be compiled. Notes a version that is on
     /// disk.
-    fn is_missing(&self, compiler: &Compiler, digest: &str) -> bool {
+    fn is_missing(&self, compiler: &Compiler, key: &ComponentKey) -> bool {
+        let name = key.private();
         let mut known = self.known.lock();
-        if known.failed.contains(digest) || known.precompiled.contains(digest) {
+        if known.failed.contains(&name) || known.precompiled.contains(&name) {
             return false;
         }
-        let is_on_disk = compiler.is_on_disk(digest);
+        let is_on_disk = compiler.is_on_disk(key);
         if is_on_disk {
-            known.precompiled.insert(digest.to_owned());
+            known.precompiled.insert(name);
         }
         !is_on_disk
     }
@@ -147,14 +168,14 @@ impl Prepared {
         version: &PluginVersion,
         is_bound: bool,
     ) -> bool {
-        let digest = &version.digest;
-        match compiler.prepare(digest, version.bytes, is_bound).await {
+        let key = ComponentKey::of(version);
+        match compiler.prepare(&key, version.bytes, is_bound).await {
             Ok(()) => {
-                self.known.lock().failed.remove(digest);
+                self.known.lock().failed.remove(&key.private());
                 true
             }
             Err(CompileError::Invalid(_)) => {
-                self.known.lock().failed.insert(digest.clone());
+                self.known.lock().failed.insert(key.private());
                 true
             }
             Err(CompileError::Overloaded | CompileError::Unavailable(_)) => false,
@@ -162,15 +183,17 @@ impl Prepared {
     }
 
     async fn forget_deleted(&self, compiler: &Compiler, catalog: &Catalog) {
-        let stored: BTreeSet<String> = catalog
-            .plugins
-            .values()
-            .map(|version| version.digest.clone())
-            .collect();
+        let mut stored = BTreeSet::new();
+        for version in catalog.plugins.values() {
+            let key = ComponentKey::of(version);
+            stored.extend(key.names());
+            stored.insert(key.functions());
+        }
+
         let before = {
             let mut known = self.known.lock();
-            known.failed.retain(|digest| stored.contains(digest));
-            known.precompiled.retain(|digest| stored.contains(digest));
+            known.failed.retain(|name| stored.contains(name));
+            known.precompiled.retain(|name| stored.contains(name));
             known.stored.replace(stored.clone())
         };
         match before {
@@ -178,7 +201,7 @@ impl Prepared {
             // An upload that is about to be stored is in neither set, so its file stays.
             Some(before) => before
                 .difference(&stored)
-                .for_each(|digest| compiler.forget(digest)),
+                .for_each(|name| compiler.forget(name)),
         }
     }
 }
@@ -192,6 +215,6 @@ fn bound(catalog: &Catalog) -> Versions<'_> {
     });
     bound
         .filter_map(|binding| catalog.plugin(&binding.name, &binding.version))
-        .map(|version| (&*version.digest, version))
+        .map(|version| (ComponentKey::of(version).private(), version))
         .collect()
 }

@@ -10,6 +10,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::compile::cgroup::Cgroup;
+use crate::compile::functions::FunctionFile;
 use crate::compile::request::{CompileRequest, code};
 use crate::limits::Limits;
 use crate::runtime::engine::EngineLayout;
@@ -41,10 +42,21 @@ pub struct Compilation {
     pub arguments: Vec<String>,
     /// The folder for compiled components. The host creates it, and owns all of its contents.
     pub folder: PathBuf,
-    /// A folder in which the temporary brokers of one user share compiled components.
+    /// A folder in which the brokers of one user share compiled components.
     pub shared_folder: Option<PathBuf>,
+    /// The components that are read from and written to `shared_folder`.
+    pub sharing: Sharing,
     /// The number of cores that a compilation may use while they are idle.
     pub cores: usize,
+}
+
+/// The components that a broker shares with the other brokers of its user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sharing {
+    /// Only those that are part of the binary. Uploads stay in the data directory.
+    Shipped,
+    /// All, and their function caches. This is for temporary brokers, which test the user's own.
+    All,
 }
 
 /// Why nothing was compiled.
@@ -139,6 +151,7 @@ impl CompilerProcess {
         component: &[u8],
         output: &Path,
         time: Duration,
+        functions: Option<FunctionFile>,
     ) -> Result<(), ProcessError> {
         let (budget, _turn) = self.memory_budget().await;
         if budget < COMPILER_BYTES_MIN {
@@ -151,12 +164,14 @@ impl CompilerProcess {
             memory_bytes_max: budget,
             seconds_max: time.as_secs().max(1),
             threads: self.threads,
+            functions,
         };
 
-        // One thread needs less memory, and a component's validity must not depend on the cores.
+        // Threads and cached functions take memory. A component's validity must depend on neither.
         let mut ended = self.attempt(&request, component, time).await?;
-        if request.threads > 1 && ended.lacked_memory() {
+        if ended.lacked_memory() && (request.threads > 1 || request.functions.is_some()) {
             request.threads = 1;
+            request.functions = None;
             ended = self.attempt(&request, component, time).await?;
         }
         self.judge(ended, budget)
@@ -169,6 +184,9 @@ impl CompilerProcess {
         component: &[u8],
         time: Duration,
     ) -> Result<Ended, ProcessError> {
+        // An earlier attempt may have written its output before it failed.
+        let _ = tokio::fs::remove_file(&request.output).await;
+
         let mut child = self.spawn()?;
         let id = child.id();
         let ended = tokio::select! {
@@ -301,6 +319,7 @@ mod tests {
             arguments: Vec::new(),
             folder: top.path().to_owned(),
             shared_folder: None,
+            sharing: Sharing::Shipped,
             cores: 1,
         };
         let form = serde_json::from_str("{}").unwrap();
@@ -320,7 +339,8 @@ mod tests {
         }
         set("memory.max", 300);
         let output = top.path().join("compiled");
-        let refused = process.compile(b"", &output, Duration::from_secs(60)).await;
+        let time = Duration::from_secs(60);
+        let refused = process.compile(b"", &output, time, None).await;
         let Err(ProcessError::Failed(why)) = refused else {
             panic!("the component is not to blame: {refused:?}");
         };

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use crate::compile::functions::FunctionFile;
 use crate::runtime::engine::EngineLayout;
 
 /// Largest request, in bytes.
@@ -26,6 +27,8 @@ pub(crate) struct CompileRequest {
     pub(crate) seconds_max: u64,
     /// The number of threads that compile, at least 1.
     pub(crate) threads: usize,
+    /// The cache of single functions, if one is used.
+    pub(crate) functions: Option<FunctionFile>,
 }
 
 /// The exit codes of the compiler process.

@@ -1,4 +1,4 @@
-//! [`SharedCache`]: compiled components that outlast a temporary data directory.
+//! [`SharedCache`]: compiled components that outlast a data directory.
 //!
 //! Several brokers of one user may use the folder at once. Its files are sealed like those of a
 //! node, with a secret of its own. Any failure only means that a component is compiled.
@@ -26,7 +26,7 @@ pub(crate) struct SharedCache {
 }
 
 impl SharedCache {
-    /// Opens or creates the folder. Fails if another user can write to it.
+    /// Opens or creates the folder. Fails if another user could put code into it.
     pub(crate) fn open(folder: &Path) -> io::Result<Self> {
         let mut builder = fs::DirBuilder::new();
         builder.recursive(true).mode(0o700).create(folder)?;
@@ -39,9 +39,16 @@ impl SharedCache {
 
         // Two first runs must agree on the secret.
         directory.lock()?;
+        let secret_path = folder.join(SECRET);
+        let seal = Seal::new(secret(&secret_path)?);
+
+        // Whoever knows the secret can forge an entry.
+        if fs::metadata(&secret_path)?.mode() & 0o066 != 0 {
+            return Err(io::Error::other("other users can read or write its secret"));
+        }
         Ok(Self {
             folder: folder.to_owned(),
-            seal: Seal::new(secret(&folder.join(SECRET))?),
+            seal,
             bytes_max: BYTES_MAX,
         })
     }
@@ -59,6 +66,11 @@ impl SharedCache {
             tokio::time::sleep(LOCK_RETRY_INTERVAL).await;
         }
         Some(file)
+    }
+
+    /// Returns the path and the secret of the file `name`, for a process that seals it itself.
+    pub(crate) fn delegate(&self, name: &str) -> (PathBuf, [u8; blake3::KEY_LEN]) {
+        (self.folder.join(name), self.seal.delegate(name))
     }
 
     /// Writes the compiler's earlier output for `name` to `output`, if it is there and intact.
@@ -156,6 +168,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         for (mode, is_used) in [(0o775, false), (0o757, false), (0o755, true)] {
             fs::set_permissions(&folder, fs::Permissions::from_mode(mode)).unwrap();
+            assert_eq!(SharedCache::open(folder.path()).is_ok(), is_used);
+        }
+
+        for (mode, is_used) in [(0o666, false), (0o640, false), (0o600, true)] {
+            let secret = folder.path().join(SECRET);
+            fs::set_permissions(secret, fs::Permissions::from_mode(mode)).unwrap();
             assert_eq!(SharedCache::open(folder.path()).is_ok(), is_used);
         }
     }

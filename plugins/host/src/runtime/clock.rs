@@ -16,10 +16,6 @@ pub(crate) const FIRST_SLICE_TICKS: u32 = 2;
 /// Maximum length of a call's first slice.
 pub(crate) const FIRST_SLICE: Duration = TICK.saturating_mul(FIRST_SLICE_TICKS);
 
-/// Idle ticks before the thread parks. Waking it for every batch of a slow stream would cost more
-/// than ticking on.
-const IDLE_TICKS_MAX: u32 = 50;
-
 /// Advances the engine's epoch while at least one [`Running`] lives. An idle broker has no timer.
 pub(crate) struct Clock {
     shared: Arc<Shared>,
@@ -29,6 +25,8 @@ pub(crate) struct Clock {
 #[derive(Default)]
 struct Shared {
     running: AtomicUsize,
+    /// Whether a call has begun during the present tick.
+    was_used: AtomicBool,
     parked: AtomicBool,
     stopped: AtomicBool,
 }
@@ -52,6 +50,7 @@ impl Clock {
 
     /// Ticks until the result is dropped.
     pub(crate) fn run(&self) -> Running<'_> {
+        self.shared.was_used.store(true, Ordering::Relaxed);
         self.shared.running.fetch_add(1, Ordering::SeqCst);
         self.wake();
         Running(self)
@@ -91,18 +90,15 @@ impl Drop for Clock {
     }
 }
 
+/// Parks after the first tick in which no call began or ran. A slow stream thus costs two wake-ups
+/// per event, and a fast one never has to wake the thread.
 fn tick(shared: &Shared, engine: &Engine) {
-    let mut idle = 0;
     while !shared.stopped.load(Ordering::SeqCst) {
-        if shared.running.load(Ordering::SeqCst) > 0 {
-            idle = 0;
-        } else {
-            idle += 1;
-        }
-        if idle > IDLE_TICKS_MAX {
+        if !shared.was_used.load(Ordering::Relaxed) && shared.running.load(Ordering::SeqCst) == 0 {
             park(shared);
-            idle = 0;
         }
+        shared.was_used.store(false, Ordering::Relaxed);
+
         thread::sleep(TICK);
         engine.increment_epoch();
     }
@@ -159,7 +155,7 @@ mod tests {
             let running = clock.run();
             let before = sleeps();
             // More ticks than an idle clock makes.
-            let enough = before + 2 * u64::from(IDLE_TICKS_MAX);
+            let enough = before + 100;
             eventually("it ticks while something runs", || sleeps() > enough);
             drop(running);
             eventually("it parks", || clock.shared.parked.load(Ordering::SeqCst));
@@ -167,5 +163,11 @@ mod tests {
             thread::sleep(Duration::from_millis(100));
             assert!(sleeps() <= before + 1, "it must sleep when nothing runs");
         }
+
+        // A short call costs at most two ticks and the parking.
+        let before = sleeps();
+        drop(clock.run());
+        eventually("it parks", || clock.shared.parked.load(Ordering::SeqCst));
+        assert!(sleeps() <= before + 4, "it must not tick on after a call");
     }
 }

@@ -1,10 +1,13 @@
 //! The wasmtime engine with its instance pool, and the linker with the host interfaces.
 
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use wasmtime::component::Linker;
-use wasmtime::{Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
+use wasmtime::{
+    CacheStore, Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig,
+};
 
 use crate::limits::Limits;
 use crate::runtime::contract::{LOG, LOOKUPS, STATE, TIMERS};
@@ -56,8 +59,15 @@ pub(crate) fn engine(limits: &Limits) -> wasmtime::Result<(Engine, EngineLayout)
 }
 
 /// An engine without a pool, which compiles on rayon's threads for all engines of this form.
-pub(crate) fn compiling(form: &EngineLayout) -> wasmtime::Result<Engine> {
-    Engine::new(base(form).parallel_compilation(true))
+pub(crate) fn compiling(
+    form: &EngineLayout,
+    functions: Option<Arc<dyn CacheStore>>,
+) -> wasmtime::Result<Engine> {
+    let mut config = base(form);
+    if let Some(functions) = functions {
+        config.enable_incremental_compilation(functions)?;
+    }
+    Engine::new(config.parallel_compilation(true))
 }
 
 /// Links the host interfaces of plugins: `log`, `lookups`, `state` and `timers`.

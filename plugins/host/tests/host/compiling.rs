@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use millrace_model::Account;
 use millrace_model::Router;
 use millrace_model::router::{InvalidComponent, PlanError};
 use millrace_plugin_host::Limits;
@@ -311,7 +312,11 @@ async fn the_folder_is_bounded_and_bound_versions_stay() {
     world.restart();
     world.host.prepare(&world.catalog, true).await;
     for number in 1..6 {
-        world.host.inspect(variant(number).into()).await.unwrap();
+        world
+            .host
+            .inspect(Account::DEFAULT, variant(number).into())
+            .await
+            .unwrap();
     }
     assert_eq!(files(&world).len(), 3);
     assert!(bound.exists());
@@ -335,7 +340,10 @@ async fn compiling_ahead_ends_although_the_folder_cannot_hold_all_versions() {
 #[tokio::test]
 async fn an_upload_that_is_no_plugin_leaves_no_file() {
     let world = World::alone(limits());
-    let refused = world.host.inspect(fixture("trap_in_describe").into()).await;
+    let refused = world
+        .host
+        .inspect(Account::DEFAULT, fixture("trap_in_describe").into())
+        .await;
     assert!(
         matches!(refused, Err(InvalidComponent::Invalid(_))),
         "{refused:?}"
@@ -355,7 +363,10 @@ async fn imports_are_refused_before_compiling_all_of_them_with_the_remedy() {
             (import "wasi:nn/graph@0.2.0" (instance))
             (import "millrace:plugin/types@0.9.0" (instance)))"#,
     );
-    let refused = world.host.inspect(component.unwrap().into()).await;
+    let refused = world
+        .host
+        .inspect(Account::DEFAULT, component.unwrap().into())
+        .await;
     let Err(InvalidComponent::Invalid(why)) = refused else {
         panic!("must be refused as invalid: {refused:?}");
     };
@@ -366,7 +377,10 @@ async fn imports_are_refused_before_compiling_all_of_them_with_the_remedy() {
     );
     assert!(why.ends_with("random and sockets of WASI 0.2"), "{why}");
     assert!(!why.contains("millrace:plugin/log@"), "{why}");
-    let unavailable = world.host.inspect(fixture("moody").into()).await;
+    let unavailable = world
+        .host
+        .inspect(Account::DEFAULT, fixture("moody").into())
+        .await;
     assert!(
         matches!(unavailable, Err(InvalidComponent::Unavailable(_))),
         "{unavailable:?}"
@@ -401,7 +415,7 @@ fn tangled(locals: usize, branches: usize) -> Vec<u8> {
 async fn a_function_of_many_locals_and_branches_is_refused_at_once() {
     let world = World::compiling_after(limits(), "exit 2");
     let hostile = tangled(2_000, 100_000);
-    let refused = world.host.inspect(hostile.into()).await;
+    let refused = world.host.inspect(Account::DEFAULT, hostile.into()).await;
     let Err(InvalidComponent::Invalid(why)) = refused else {
         panic!("must be refused as invalid: {refused:?}");
     };
@@ -431,9 +445,11 @@ async fn a_component_that_takes_all_memory_is_refused_and_holds_up_no_small_one(
     gate.close();
     let (host, hostile) = (Arc::clone(&world.host), tangled(2_000, 100_000));
     let before = peak_mib();
-    let hostile = tokio::spawn(async move { host.inspect(hostile.into()).await });
+    let hostile = tokio::spawn(async move { host.inspect(Account::DEFAULT, hostile.into()).await });
     eventually("the hostile one has begun", async || first.exists()).await;
-    let small = world.host.inspect(fixture("moody").into());
+    let small = world
+        .host
+        .inspect(Account::DEFAULT, fixture("moody").into());
     let small = tokio::time::timeout(Duration::from_secs(60), small).await;
     small
         .expect("it must not wait for the hostile one")
@@ -459,7 +475,10 @@ async fn a_parallel_compilation_that_lacks_memory_is_repeated_with_one_thread() 
     );
     let world = World::compiling_after(limits(), &command);
 
-    let refused = world.host.inspect(fixture("moody").into()).await;
+    let refused = world
+        .host
+        .inspect(Account::DEFAULT, fixture("moody").into())
+        .await;
     assert!(matches!(refused, Err(InvalidComponent::Invalid(_))));
 
     let requests = fs::read(&requests).unwrap();
@@ -481,7 +500,11 @@ async fn a_compilation_that_does_not_end_is_killed() {
     let world = World::compiling_after(limits, "while :; do :; done");
     // The limits count processor time, so on a busy machine the compiler outlasts a request.
     let refused = loop {
-        match world.host.inspect(fixture("moody").into()).await {
+        match world
+            .host
+            .inspect(Account::DEFAULT, fixture("moody").into())
+            .await
+        {
             Err(InvalidComponent::Unavailable(why)) if why.contains("still being compiled") => {}
             result => break result,
         }

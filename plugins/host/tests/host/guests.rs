@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use millrace_model::Account;
 use millrace_model::Router;
 use millrace_model::config::plugin::World as Purpose;
 use millrace_model::event::Event;
@@ -44,7 +45,11 @@ async fn all_describe_themselves() {
         ("event-counter", Purpose::Stateful, "by"),
         ("field-redactor", Purpose::Transform, "rules"),
     ] {
-        let inspection = world.host.inspect(guest(name).into()).await.unwrap();
+        let inspection = world
+            .host
+            .inspect(Account::DEFAULT, guest(name).into())
+            .await
+            .unwrap();
         assert_eq!(
             (inspection.name.as_str(), inspection.version.as_str()),
             (name, "0.1.0")

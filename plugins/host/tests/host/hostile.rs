@@ -277,10 +277,10 @@ async fn lines_of_log_of_megabytes_do_not_run_past_the_time_of_a_call() {
     world.plan("orders", events(&["ok"])).await;
     let plans = world.plan("orders", events(&["big"])).await;
     // Only written lines are decoded, and the first uses up the bytes of a call. If even that one
-    // takes too long, the event gets a second call.
+    // takes too long, the event is repeated in a new instance, and then with the time for setup.
     let labels = r#"plugin="moody@1",topic="orders",subscription="moody""#;
     let written = world.metric(&format!("millrace_plugin_log_lines_total{{{labels}}}"));
-    assert!((1..=2).contains(&written), "{written} lines");
+    assert!((1..=3).contains(&written), "{written} lines");
     let fate = (plans[0].deliveries.len(), plans[0].parked.len());
     assert!([(1, 0), (0, 1)].contains(&fate), "{plans:?}");
 }

@@ -1,5 +1,6 @@
 //! What becomes of an upload.
 
+use millrace_model::Account;
 use millrace_model::Router;
 use millrace_model::config::plugin::World as Purpose;
 use millrace_model::router::InvalidComponent;
@@ -8,7 +9,11 @@ use millrace_plugin_host::Limits;
 use crate::support::{World, fixture, guest};
 
 async fn refusal(component: Vec<u8>) -> String {
-    match World::new().host.inspect(component.into()).await {
+    match World::new()
+        .host
+        .inspect(Account::DEFAULT, component.into())
+        .await
+    {
         Err(InvalidComponent::Invalid(why)) => why,
         other => panic!("must be refused as invalid: {other:?}"),
     }
@@ -18,7 +23,7 @@ async fn refusal(component: Vec<u8>) -> String {
 async fn inspecting_a_component_gives_its_name_kind_and_imports() {
     let inspection = World::new()
         .host
-        .inspect(fixture("moody").into())
+        .inspect(Account::DEFAULT, fixture("moody").into())
         .await
         .unwrap();
     assert_eq!(
@@ -88,7 +93,7 @@ async fn every_truncation_is_refused() {
     let world = World::new();
     for length in (0..whole.len()).step_by(97) {
         let cut = whole[..length].to_vec();
-        let refused = world.host.inspect(cut.into()).await;
+        let refused = world.host.inspect(Account::DEFAULT, cut.into()).await;
         assert!(
             matches!(refused, Err(InvalidComponent::Invalid(_))),
             "{length} bytes: {refused:?}"
@@ -104,10 +109,14 @@ async fn a_flipped_byte_never_panics() {
         let mut damaged = whole.clone();
         damaged[at] ^= 0x55;
         // Either it is refused or it is still a plugin; both are fine.
-        let _ = world.host.inspect(damaged.into()).await;
+        let _ = world.host.inspect(Account::DEFAULT, damaged.into()).await;
     }
     assert!(
-        world.host.inspect(whole.into()).await.is_ok(),
+        world
+            .host
+            .inspect(Account::DEFAULT, whole.into())
+            .await
+            .is_ok(),
         "the host serves on"
     );
 }
@@ -116,7 +125,10 @@ async fn a_flipped_byte_never_panics() {
 async fn a_component_over_the_limit_is_not_even_read() {
     let world = World::new();
     let limit = Limits::default().component_bytes_max as u64;
-    let refused = world.host.inspect(vec![0; 100 << 20].into()).await;
+    let refused = world
+        .host
+        .inspect(Account::DEFAULT, vec![0; 100 << 20].into())
+        .await;
     assert_eq!(
         refused,
         Err(InvalidComponent::TooLarge {
@@ -129,7 +141,9 @@ async fn a_component_over_the_limit_is_not_even_read() {
 #[tokio::test]
 async fn loops_in_describe_do_not_hold_up_the_thread() {
     let world = World::new();
-    let looping = world.host.inspect(fixture("loop_in_describe").into());
+    let looping = world
+        .host
+        .inspect(Account::DEFAULT, fixture("loop_in_describe").into());
     let mut ticks = 0;
     let counting = async {
         loop {
@@ -157,7 +171,7 @@ async fn concurrent_uploads_are_compiled_in_turn_or_asked_to_retry() {
         // A custom section at the end makes each upload another component.
         let mut component = guest.clone();
         component.extend_from_slice(&[0, 2, 1, b'a' + at]);
-        tokio::spawn(async move { host.inspect(component.into()).await })
+        tokio::spawn(async move { host.inspect(Account::DEFAULT, component.into()).await })
     });
     let mut outcomes = Vec::new();
     for upload in uploads.collect::<Vec<_>>() {

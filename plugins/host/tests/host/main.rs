@@ -6,6 +6,7 @@ mod backtesting;
 mod batches;
 mod budget;
 mod compiling;
+mod function_cache;
 mod guests;
 mod hostile;
 mod inspecting;

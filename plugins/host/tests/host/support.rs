@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use millrace_model::Account;
 use millrace_model::base::id::{GroupId, QueueId, Revision, SubscriptionId, TopicId};
 use millrace_model::catalog::{
     Catalog, Queue, SharedMap, Subscription, Topic, TopicRoute, Versioned,
@@ -13,7 +14,9 @@ use millrace_model::event::{Data, Event};
 use millrace_model::rollout::version::Versions;
 use millrace_model::router::{Plan, PlanError, PlanRequest, PlanScope};
 use millrace_model::{BoxFuture, Name, PluginVersion, Router, Timestamp};
-use millrace_plugin_host::{Compilation, Components, Host, Limits, LogRing, compile_plugin};
+use millrace_plugin_host::{
+    Compilation, Components, Host, Limits, LogRing, Sharing, compile_plugin,
+};
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
@@ -33,6 +36,10 @@ impl Components for Store {
             .cloned()
             .ok_or_else(|| format!("no component {digest}"));
         Box::pin(async { found })
+    }
+
+    fn is_shipped(&self, _: &str) -> bool {
+        false
     }
 
     // Lookups are tested with the whole broker.
@@ -77,6 +84,7 @@ fn compilation(folder: &Path) -> Compilation {
         arguments: arguments.map(str::to_owned).to_vec(),
         folder: folder.join("compiled"),
         shared_folder: None,
+        sharing: Sharing::All,
         cores: 2,
     }
 }
@@ -195,7 +203,11 @@ impl World {
 
     /// Uploads a component under the name `plugin` and version 1.
     pub(crate) async fn push(&mut self, plugin: &str, component: Vec<u8>) -> Arc<PluginVersion> {
-        let inspection = self.host.inspect(component.clone().into()).await.unwrap();
+        let inspection = self
+            .host
+            .inspect(Account::DEFAULT, component.clone().into())
+            .await
+            .unwrap();
         self.next_revision();
         let version = Arc::new(PluginVersion {
             name: name(plugin),

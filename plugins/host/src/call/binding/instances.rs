@@ -8,6 +8,7 @@ use millrace_model::router::PlanError;
 
 use super::{Binding, NotReady};
 use crate::compile::jobs::CompileError;
+use crate::compile::key::ComponentKey;
 use crate::runtime::configured::Configured;
 use crate::runtime::contract::{Problem, Setup};
 use crate::runtime::failure::Failure;
@@ -83,7 +84,8 @@ impl Binding {
         let Self {
             shared, version, ..
         } = self;
-        let compiled = shared.compiler.load(&version.digest, version.bytes).await;
+        let key = ComponentKey::of(version);
+        let compiled = shared.compiler.load(&key, version.bytes).await;
         let compiled = compiled.map_err(|error| {
             NotReady::Now(match error {
                 CompileError::Overloaded => PlanError::Overloaded,
