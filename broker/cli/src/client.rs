@@ -14,6 +14,7 @@ mod failover;
 pub(crate) mod hints;
 mod http_response;
 pub mod job;
+pub(crate) mod jq_version;
 mod local;
 pub(crate) mod lookups;
 mod payload;

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use crate::client::{Client, ClientArgs, Endpoint, response};
 use crate::failure::{self, Usage};
-use crate::input::stages::shorthand::{self, Purpose};
+use crate::input::stages::shorthand::{self, Purpose, Target};
 use crate::output::Output;
 pub(crate) use command::{Resource, ResourceArgs, Verbs};
 pub(crate) use read_only::ReadOnly;
@@ -199,6 +199,20 @@ impl Collection {
         self.endpoint.clone().then(name)
     }
 
+    /// Describes the resource for the choice of its stages' versions.
+    fn target<'t>(&self, name: &str, current: &'t Value, purpose: Purpose) -> Target<'t> {
+        let owner = match self.kind.path {
+            "subscriptions" => Some(self.item(name)),
+            "topics" => Some(self.item(name).then("admission")),
+            _ => None,
+        };
+        Target {
+            current,
+            owner,
+            purpose,
+        }
+    }
+
     pub(crate) async fn list(&mut self, list: &ListArgs) -> Result<()> {
         let Kind {
             noun,
@@ -233,7 +247,8 @@ impl Collection {
         if shorthand::is_used(&wanted) {
             let endpoint = self.item(name);
             let current = shorthand::fetch_current(&mut self.client, endpoint).await?;
-            shorthand::resolve(&mut self.client, &mut wanted, &current, Purpose::Create).await?;
+            let target = self.target(name, &current, Purpose::Create);
+            shorthand::resolve(&mut self.client, &mut wanted, &target).await?;
         }
 
         if let Some(created) = self.client.create(self.item(name), &wanted).await? {
@@ -296,8 +311,7 @@ impl Collection {
     ) -> Result<Value> {
         let endpoint = self.item(name);
         let Kind { fields, .. } = self.kind;
-        let client = &mut self.client;
-        let fetched = client.fetch(endpoint.clone()).await?;
+        let fetched = self.client.fetch(endpoint.clone()).await?;
         let mut config = read_only::put_body(&fetched.json()?);
 
         for &field in unset {
@@ -318,7 +332,9 @@ impl Collection {
         config.extend(new_fields);
 
         let mut config = Value::Object(config);
-        shorthand::resolve(client, &mut config, &current, Purpose::Update).await?;
+        let target = self.target(name, &current, Purpose::Update);
+        let client = &mut self.client;
+        shorthand::resolve(client, &mut config, &target).await?;
         if changes_version {
             crate::input::trial::check_update(&config)?;
         }

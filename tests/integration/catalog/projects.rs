@@ -7,6 +7,7 @@ mod guards;
 mod handovers;
 mod impact;
 mod included;
+mod jq_versions;
 mod lookups;
 mod newer_edits;
 mod overwriting;

@@ -133,7 +133,7 @@ fn a_pin_stays_until_it_is_moved(broker: &Broker, client: &Client) {
     ] {
         broker.cli(&line).ok();
         let stage = &get(client, "topics/t/subscriptions/s")["plugin"];
-        assert_eq!(stage["version"], "1.2.0", "{line}");
+        assert_eq!(stage["version"], "1.3.0", "{line}");
         assert_eq!(
             stage["lookups"],
             json!({"customers": "1", "keys": "1"}),

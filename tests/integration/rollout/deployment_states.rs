@@ -50,7 +50,9 @@ fn commands_use_the_version_in_force() {
             let update = [&update[..], &["--jq", "{v: 3}"]].concat();
             if mode == "none" {
                 cli_stdout(&broker, &update);
-                assert_eq!(client.read(&path)["plugin"], version(3));
+                let mut newest = version(3);
+                newest["version"] = json!("1.3.0");
+                assert_eq!(client.read(&path)["plugin"], newest);
             } else {
                 assert!(refused(&broker, &update).contains("deployment_open"));
                 let mut config = json!({"plugin": version(3), "to": {"queue": name}, "run": run});

@@ -9,15 +9,12 @@ use serde_json::{Value, json};
 
 use super::fields::{Fields, VERSION};
 use super::listing::TOPICS;
+use crate::client::jq_version;
 use crate::input::stages;
 use crate::output::one_line;
 
-/// The version of jq for which a project file writes `jq:`. It is fixed, so that an upgrade of the
-/// command changes no subscription.
-pub(super) const JQ_VERSION: &str = "1.1.0";
-
-/// Likewise in a stage with `lookups`.
-pub(super) const JQ_LOOKUPS_VERSION: &str = "1.2.0";
+/// The placeholder for the version of a `jq:` that names none. A plan chooses the real one.
+pub(super) const JQ_DEFAULT: &str = "@default";
 
 /// Values up to this length are printed on the same line as their field.
 const SHORT_CHARS_MAX: usize = 30;
@@ -51,8 +48,10 @@ pub(super) fn in_field(
     before: Option<&Value>,
     after: Option<&Value>,
 ) -> Vec<Difference> {
-    let before = shown_fields(kind, field, before);
-    let after = shown_fields(kind, field, after);
+    let (before, after) = (
+        shown_fields(kind, field, before, after),
+        shown_fields(kind, field, after, before),
+    );
 
     let mut differences = Vec::new();
     for name in BTreeSet::from_iter(before.keys().chain(after.keys())) {
@@ -62,12 +61,31 @@ pub(super) fn in_field(
 }
 
 /// Returns the fields that a difference shows for one of the [`Fields`]. A version has several.
-fn shown_fields(kind: &str, field: &str, value: Option<&Value>) -> BTreeMap<String, Value> {
+fn shown_fields(
+    kind: &str,
+    field: &str,
+    value: Option<&Value>,
+    other_side: Option<&Value>,
+) -> BTreeMap<String, Value> {
     match value {
-        Some(version) if field == VERSION => to_short_fields(kind, version),
+        Some(version) if field == VERSION => {
+            let other_stages = other_side.map_or(&[][..], stages::listed_in);
+            to_short_fields(kind, version, &|stage| {
+                !jq_version::is_implied(stage) || differs_only_in_version(stage, other_stages)
+            })
+        }
         Some(value) => BTreeMap::from([(field.to_owned(), value.clone())]),
         None => BTreeMap::new(),
     }
+}
+
+/// Returns whether one of `other_stages` is the same rule with another version of its plugin.
+fn differs_only_in_version(stage: &Value, other_stages: &[Value]) -> bool {
+    other_stages.iter().any(|other| {
+        let is_same_rule =
+            other["config"] == stage["config"] && other["lookups"] == stage["lookups"];
+        is_same_rule && other["version"] != stage["version"]
+    })
 }
 
 /// Adds the differences at `path` to the list. Two objects are compared member by member.
@@ -94,9 +112,15 @@ fn compare(
 }
 
 /// Converts a version (the filter, plugin stages and destinations of a subscription) to the short
-/// fields of a project file, such as `jq` and `destinations`.
-pub(super) fn to_short_fields(kind: &str, version: &Value) -> BTreeMap<String, Value> {
-    let stages = Vec::from_iter(stages::listed_in(version).iter().map(short_stage));
+/// fields of a project file, such as `jq` and `destinations`. `names_version` selects the stages
+/// that get a `jq_version`.
+pub(super) fn to_short_fields(
+    kind: &str,
+    version: &Value,
+    names_version: &dyn Fn(&Value) -> bool,
+) -> BTreeMap<String, Value> {
+    let stages = stages::listed_in(version).iter();
+    let stages = Vec::from_iter(stages.map(|stage| short_stage(stage, names_version)));
     let mut fields = BTreeMap::new();
     let mut add = |name: &str, value: &Value| {
         if !value.is_null() {
@@ -132,11 +156,11 @@ pub(super) fn to_short_fields(kind: &str, version: &Value) -> BTreeMap<String, V
 /// Builds the stage that a project file writes as `jq: EXPRESSION`.
 pub(super) fn jq_stage(expression: &str) -> Value {
     let config = stages::jq_config(expression.trim_end());
-    json!({"name": stages::JQ, "version": JQ_VERSION, "config": config})
+    json!({"name": stages::JQ, "version": JQ_DEFAULT, "config": config})
 }
 
-/// Writes a stage of jq with `jq`, and with `jq_version` unless that is implied.
-fn short_stage(stage: &Value) -> Value {
+/// Writes a stage of jq with `jq`, and with `jq_version` if `names_version` selects it.
+fn short_stage(stage: &Value, names_version: &dyn Fn(&Value) -> bool) -> Value {
     let Some(expression) = stage["config"]["expression"].as_str() else {
         return stage.clone();
     };
@@ -146,10 +170,12 @@ fn short_stage(stage: &Value) -> Value {
     if let Some(pins) = stage.get("lookups") {
         short["lookups"] = pins.clone();
         long["lookups"] = pins.clone();
-        long["version"] = JQ_LOOKUPS_VERSION.into();
-    } else if stage["version"] == JQ_LOOKUPS_VERSION {
-        short["jq_version"] = JQ_LOOKUPS_VERSION.into();
-        long["version"] = JQ_LOOKUPS_VERSION.into();
+    }
+    if jq_version::is_interchangeable(stage) {
+        long["version"] = stage["version"].clone();
+        if names_version(stage) {
+            short["jq_version"] = stage["version"].clone();
+        }
     }
     if *stage == long { short } else { stage.clone() }
 }

@@ -13,18 +13,26 @@ use serde_json::{Map, Value, json};
 
 use super::values::{PluginChoice, Subscription};
 use crate::client::response::{Binding, decode};
+pub(crate) use crate::client::shipped::JQ;
 use crate::client::{Client, Endpoint};
-use crate::failure::Usage;
+use crate::failure::{self, Usage};
 pub(crate) use options::{read_expression, typed_expression};
 use pins::{Pin, PinOptions};
-use shorthand::Purpose;
+use shorthand::{Purpose, Target};
+
+/// The placeholder for the version of an equal existing stage, or else the default. No real version
+/// contains `@`.
+const MATCHING: &str = "@matching";
+
+/// The placeholder for the default version. It is used when an existing plugin is named without a
+/// configuration.
+const NEWEST: &str = "@newest";
 
 const POSITIONAL: &str = "stages";
 const PLUGIN: &str = "plugin";
 const CONFIG: &str = "config";
 const JQ_FILE: &str = "jq-file";
 const USE_VERSION: &str = "use-version";
-pub(crate) const JQ: &str = "jq";
 const NO_PLUGIN: &str = "no-plugin";
 const LOOKUP: &str = "lookup";
 const NO_LOOKUPS: &str = "no-lookups";
@@ -109,8 +117,8 @@ impl Stage {
     fn version(&self, is_existing: bool) -> &str {
         match &self.plugin.version {
             Some(version) => version,
-            None if is_existing && self.config.is_none() => shorthand::NEWEST,
-            None => shorthand::MATCHING,
+            None if is_existing && self.config.is_none() => NEWEST,
+            None => MATCHING,
         }
     }
 
@@ -171,17 +179,23 @@ impl VersionArgs {
         };
 
         let current_stages = inherited_stages(&current);
-        if sets_pins || current_stages.iter().any(pins::is_beyond_defaults) {
-            self.resolve_pins(client, &current_stages, sets_pins)
-                .await?;
+        if let Some(stages) = &self.stages {
+            warn_of_dropped_stages(&current_stages, stages);
+        }
+        if sets_pins {
+            self.resolve_pins(client, &current_stages).await?;
         }
 
+        let target = Target {
+            current: &current,
+            owner: Some(on.path()),
+            purpose: Purpose::Rollout,
+        };
         for (index, stage) in self.stages.iter_mut().flatten().enumerate() {
             if stage.plugin.version.is_none() {
                 let wanted = stage.to_rollout_json();
-                let version =
-                    shorthand::version(client, &wanted, index, &current, Purpose::Rollout);
-                stage.plugin.version = Some(version.await);
+                let version = shorthand::version(client, &wanted, index, &target).await?;
+                stage.plugin.version = Some(version);
             }
         }
         Ok(())
@@ -192,7 +206,6 @@ impl VersionArgs {
         &mut self,
         client: &mut Client,
         current_stages: &[Value],
-        sets_pins: bool,
     ) -> anyhow::Result<()> {
         let mut bindings = self.bindings(current_stages)?.unwrap_or_default();
         if self.stages.is_none() {
@@ -202,12 +215,12 @@ impl VersionArgs {
 
         for (stage, binding) in self.stages.iter_mut().flatten().zip(&mut bindings) {
             pins::resolve(client, binding, &Value::Null).await?;
-            if !shorthand::has_placeholder(binding) {
-                stage.plugin.version = binding["version"].as_str().map(str::to_owned);
-            }
-            if sets_pins {
-                stage.resolved_lookups = Some(binding.get("lookups").cloned().unwrap_or(json!({})));
-            }
+            stage.plugin.version = if shorthand::has_placeholder(binding) {
+                None
+            } else {
+                binding["version"].as_str().map(str::to_owned)
+            };
+            stage.resolved_lookups = Some(binding.get("lookups").cloned().unwrap_or(json!({})));
         }
         Ok(())
     }
@@ -225,6 +238,21 @@ impl VersionArgs {
             }
         }
     }
+}
+
+/// Warns if a command names part of a pipeline, which is easily taken for an edit of that part.
+fn warn_of_dropped_stages(current_stages: &[Value], stages: &[Stage]) {
+    if stages.is_empty() || stages.len() >= current_stages.len() {
+        return;
+    }
+
+    let names = current_stages
+        .iter()
+        .filter_map(|stage| stage["name"].as_str());
+    failure::warn(&format!(
+        "this replaces the whole pipeline ({}) with fewer stages; to keep the others, list all",
+        Vec::from_iter(names).join(" | ")
+    ));
 }
 
 /// Returns the stages of a subscription or topic from which a deployment, backtest or redo
@@ -376,7 +404,7 @@ fn binding(
 
     options.pin(&mut binding, lookups);
     if plugin.version.is_none() {
-        options.choose_jq_version(&mut binding, inherited);
+        options.choose_jq_version(&mut binding);
     }
     Ok(binding)
 }
@@ -485,7 +513,7 @@ mod tests {
         let line = "a@1.0.0 --jq .x --plugin b@1.0.0 --config [1] c@1.0.0 --config [2]";
         let stages = [
             stage("a", &Value::Null),
-            json!({"name": "jq", "version": shorthand::MATCHING, "config": {"expression": ".x"}}),
+            json!({"name": "jq", "version": MATCHING, "config": {"expression": ".x"}}),
             stage("b", &json!([1])),
             stage("c", &json!([2])),
         ];

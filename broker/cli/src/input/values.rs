@@ -133,21 +133,13 @@ pub(crate) struct PluginChoice {
 }
 
 impl PluginChoice {
-    /// Gives a bare `jq` the version that can use lookups, if the stage has any.
-    pub(crate) fn for_lookups(mut self, has_lookups: bool) -> Self {
-        if has_lookups && self.name == "jq" && self.version.is_none() {
-            self.version = Some(shipped::JQ_WITH_LOOKUPS.to_owned());
-        }
-        self
-    }
-
-    /// Returns the named version, or else the default among those that the broker ships.
-    pub(crate) async fn resolve(&self, client: &mut Client) -> PluginVersion {
+    /// Returns the explicit version, or the default one. With `has_lookups`, jq is at least 1.2.0.
+    pub(crate) async fn resolve(&self, client: &mut Client, has_lookups: bool) -> PluginVersion {
         let name = self.name.clone();
         if let Some(version) = self.version.clone() {
             return PluginVersion { name, version };
         }
-        let version = shipped::default_version(client, &name).await;
+        let version = shipped::version_for_stage(client, &name, has_lookups).await;
         shipped::note_choice(&name, &version);
         PluginVersion { name, version }
     }

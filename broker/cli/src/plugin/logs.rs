@@ -86,7 +86,7 @@ impl LogsArgs {
         }
 
         // Before format 7, a broker has logs only by version.
-        self.plugin.version = Some(self.plugin.resolve(client).await.version);
+        self.plugin.version = Some(self.plugin.resolve(client, false).await.version);
         client.get_as(self.endpoint(false)).await
     }
 

@@ -150,7 +150,9 @@ impl ShowArgs {
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         let needs_version = self.wasm.is_some() || self.on.is_some();
         let version = match self.plugin.parse::<PluginChoice>() {
-            Ok(choice) if needs_version || choice.version.is_some() => choice.resolve(client).await,
+            Ok(choice) if needs_version || choice.version.is_some() => {
+                choice.resolve(client, false).await
+            }
             Err(how) if needs_version => {
                 return Err(Usage::new(format!("a version is required: {how}")).into());
             }

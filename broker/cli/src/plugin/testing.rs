@@ -191,7 +191,7 @@ async fn upload_or_resolve(
         && !name.ends_with(".wasm")
         && let Ok(shipped) = name.parse::<PluginChoice>()
     {
-        return Ok(shipped.for_lookups(has_lookups).resolve(client).await);
+        return Ok(shipped.resolve(client, has_lookups).await);
     }
     let plugin = PluginVersion::exact("test@0.0.0").map_err(Usage::new)?;
     remote::upload(client, Method::PUT, plugin.endpoint(), component, None).await?;

@@ -76,7 +76,7 @@ pub(crate) struct TryArgs {
     /// Lookup of the broker that the plugin may use; repeatable [default version: the one in force]
     #[arg(long, value_name = "NAME[@VERSION]")]
     lookup: Vec<Pin>,
-    /// Version of jq for --jq [default: 1.1.0, or 1.2.0 with lookups]
+    /// Version of jq for --jq [default: the cluster's newest]
     #[arg(long, value_name = "VERSION", conflicts_with = "plugin")]
     jq_version: Option<String>,
 }
@@ -130,14 +130,13 @@ impl TryArgs {
 
     async fn plugin(&self, client: &mut Client, has_lookups: bool) -> PluginVersion {
         if let Some(plugin) = self.plugin.clone() {
-            return plugin.for_lookups(has_lookups).resolve(client).await;
+            return plugin.resolve(client, has_lookups).await;
         }
 
         let name = stages::JQ.to_owned();
         let version = match &self.jq_version {
             Some(version) => version.clone(),
-            None if has_lookups => shipped::JQ_WITH_LOOKUPS.to_owned(),
-            None => shipped::default_version(client, &name).await,
+            None => shipped::version_for_stage(client, &name, has_lookups).await,
         };
         PluginVersion { name, version }
     }

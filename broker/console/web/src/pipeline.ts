@@ -6,7 +6,7 @@ import type { Subscription, Topic } from './figures'
 export type Stage = Schemas['PluginBinding']
 
 /** Whether `NAME@VERSION` is the shipped plugin whose configuration is an expression. */
-export const isJq = (version: string) => ['jq@1.0.0', 'jq@1.1.0', 'jq@1.2.0'].includes(version)
+export const isJq = (version: string) => /^jq@1\.[0-3]\.0$/.test(version)
 
 export const stages = (of?: { plugin?: Stage | null; plugins?: Stage[] | null } | null): Stage[] =>
   of?.plugin ? [of.plugin] : (of?.plugins ?? [])

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::catalog::SharedMap;
+use millrace_model::catalog::{Catalog, SharedMap};
 use millrace_model::config::plugin::is_version;
 use millrace_model::document::JsonDocument;
 use millrace_model::log::command::CatalogCommand;
@@ -13,6 +13,7 @@ use millrace_model::{
 };
 
 use crate::auth::access::{Action, Resource};
+use crate::catalog::jq;
 use crate::limits::memory::MemoryReservation;
 use crate::{CatalogApi, Principal, Put, ServiceError, Span, schema};
 
@@ -71,29 +72,40 @@ impl CatalogApi<'_> {
             plugin.versions.push(Arc::clone(version));
         }
 
-        // Clients choose the newest version in the list, so it omits those that cannot run yet.
-        let shipped = self
-            .context
-            .shipped()
+        let mut shipped = self.usable_shipped(&catalog);
+        shipped.retain(|shipped| {
+            let name = shipped.name.as_str();
+            span.after.is_empty() && name.starts_with(span.prefix) && visible.shows(name)
+        });
+        Ok(PluginList {
+            stored: visible.page(&plugins, span, |_| true),
+            shipped,
+        })
+    }
+
+    /// Returns the version of jq for new rules. It needs no permission, and no quorum.
+    #[must_use]
+    pub fn newest_jq(self) -> Option<String> {
+        let shipped = self.usable_shipped(&self.context.log().catalog());
+        let newest = shipped
             .iter()
-            .map(|plugin| &plugin.version)
+            .rfind(|version| version.name.as_str() == jq::NAME);
+        newest.map(|newest| newest.version.clone())
+    }
+
+    /// Returns the shipped versions that this cluster can run, oldest first within each plugin.
+    fn usable_shipped(self, catalog: &Catalog) -> Vec<Arc<PluginVersion>> {
+        let shipped = self.context.shipped().iter().map(|plugin| &plugin.version);
+        shipped
             .filter(|shipped| catalog.has(Feature::Lookups) || !shipped.description.has_lookups())
-            .filter(|shipped| {
-                let name = shipped.name.as_str();
-                span.after.is_empty() && name.starts_with(span.prefix) && visible.shows(name)
-            })
             .filter_map(|shipped| {
                 // A stored version with another digest has replaced the shipped one.
                 let used = catalog
                     .plugin(&shipped.name, &shipped.version)
                     .unwrap_or(shipped);
                 (used.digest == shipped.digest).then(|| Arc::clone(used))
-            });
-
-        Ok(PluginList {
-            stored: visible.page(&plugins, span, |_| true),
-            shipped: shipped.collect(),
-        })
+            })
+            .collect()
     }
 
     /// Returns a plugin with its stored versions, or with the shipped ones if it has none.
@@ -279,9 +291,9 @@ impl CatalogApi<'_> {
     }
 
     async fn inspect(self, component: Bytes) -> Result<Inspection, ServiceError> {
-        let inspection = self.context.router().inspect(component).await?;
-        let config_schema = inspection.description.config_schema.0.clone();
         let account = self.context.account();
+        let inspection = self.context.router().inspect(account, component).await?;
+        let config_schema = inspection.description.config_schema.0.clone();
         let format = self.context.format();
         match schema::problem(account, config_schema, format).await? {
             None => Ok(inspection),

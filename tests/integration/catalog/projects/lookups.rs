@@ -252,24 +252,10 @@ lookups:
 }
 
 #[test]
-fn jq_keeps_its_version_until_the_file_names_another() {
-    let file = |expression: &str| {
-        super::routed(&[&format!(
-            "orders/s: {{jq: '{expression}', to: {{queue: a}}}}"
-        )])
-    };
-    let (broker, project) = Checkout::applied(&file("."));
-    let version =
-        || broker.client().read("/v1/topics/orders/subscriptions/s")["plugin"]["version"].take();
-    assert_eq!(version(), "1.1.0");
-
-    project.edit(&file(r#"lookup("customers"; .id)"#));
-    assert_contains(&project.run("plan").failed(), "add `lookups: [customers]`");
-    project.edit(&file(".id |= sha256"));
-    assert_contains(&project.run("plan").failed(), "jq_version: 1.2.0");
-
-    project.edit(&(file(".id |= sha256") + "jq_version: 1.2.0"));
-    project.run("apply").ok();
-    assert_eq!(version(), "1.2.0");
-    project.assert_in_sync();
+fn an_expression_that_uses_a_lookup_must_pin_it() {
+    let rule = r#"orders/s: {jq: 'lookup( "customers" ; .id)', to: {queue: a}}"#;
+    let broker = Broker::start();
+    let project = Checkout::new(broker.url(), &super::routed(&[rule]));
+    let advice = ["add `lookups: [customers]`", "needs a pinned lookup"];
+    assert_contains_all(&project.run("plan").failed(), &advice);
 }

@@ -35,7 +35,7 @@ fn with_orders(file: &str, count: u64) -> (Broker, Checkout) {
 #[track_caller]
 fn assert_not_logged(broker: &Broker, text: &str) {
     let mut logs = broker.log();
-    for version in ["1.1.0", "1.2.0"] {
+    for version in ["1.1.0", "1.2.0", "1.3.0"] {
         let path = format!("/v1/plugins/jq/versions/{version}/logs");
         logs += &broker.client().get(&path).text();
     }
@@ -153,5 +153,5 @@ fn purity_checks_and_the_rehearsals_of_redos_log_no_printed_line() {
     assert_not_logged(&broker, CARD);
 
     publish_orders(&client, [json!({"card": CARD})].into_iter());
-    assert_contains(&project.run("plugin logs jq@1.1.0").ok(), CARD);
+    assert_contains(&project.run("plugin logs jq").ok(), CARD);
 }

@@ -18,15 +18,17 @@ fn versions_are_named_by_number_and_listed_with_their_expressions() {
     publish(&client, 0..20);
     let edit = "{a: .} + if . < 19 then {b: 1} else {} end | .c = 2";
     let report = plugin(&broker, "backtest --on t/s --jq", &[edit]).ok();
-    let heading = "a new version (jq@1.1.0) compared with version 1 (jq@1.1.0)";
+    let heading = "a new version (jq@1.3.0) compared with version 1 (jq@1.1.0)";
     assert_contains_all(&report, &[heading, "add /data/c", "remove /data/b"]);
     let deployed = plugin(&broker, "deploy --on t/s --jq .", &[]).ok();
     assert_eq!(
         deployed,
-        "version 2 (jq@1.1.0) is deployed (deployment 2)\n"
+        "version 2 (jq@1.3.0) is deployed (deployment 2)\n"
     );
     plugin(&broker, "deploy --on t/s --tags x", &[]).ok();
-    assert_eq!(read(&client, "")["plugin"], jq("."));
+    let mut newest = jq(".");
+    newest["version"] = json!("1.3.0");
+    assert_eq!(read(&client, "")["plugin"], newest);
     let listed = plugin(&broker, "versions t/s", &[]).ok();
     assert_contains_all(
         &listed,

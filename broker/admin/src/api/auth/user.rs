@@ -46,6 +46,10 @@ pub(crate) struct MeView<'a> {
     cluster: Option<ClusterTag>,
     /// The node that responded, as `Millrace-Leader` names it.
     node: u64,
+    /// The version of jq for new rules: the newest that the cluster can run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    newest_jq: Option<String>,
     /// The caller's account.
     account: String,
     /// The user identified by the token or certificate; null if no token is required or the token
@@ -154,6 +158,7 @@ pub(crate) async fn me(call: Call) -> Reply {
     let view = MeView {
         cluster: call.service().context().cluster_tag().ok(),
         node: call.service().context().node_number(),
+        newest_jq: call.service().catalog().newest_jq(),
         account: me.account.to_string(),
         user: user.map(|user| View::new(&user.name, &user.settings)),
         key: me.key.as_deref().map(KeyView::new),

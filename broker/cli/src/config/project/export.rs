@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::pins::{self, LOOKUPS};
 use super::yaml;
-use crate::client::Client;
+use crate::client::{Client, shipped};
 use crate::config::change::{PlannedRequest, Verb};
 use crate::config::difference::to_short_fields;
 use crate::config::document::{Document, SECTIONS};
@@ -20,8 +20,13 @@ use crate::failure;
 /// The name of the resources whose dry run shows the defaults.
 const SAMPLE: &str = "millrace-defaults";
 
-/// The defaults of the settings, by kind.
-type Defaults = BTreeMap<String, Value>;
+/// The values that a file can leave out.
+struct Defaults {
+    /// The settings, by kind.
+    settings: BTreeMap<String, Value>,
+    /// The version that a new expression gets.
+    jq_version: String,
+}
 
 /// Formats an export as a project file.
 pub(in crate::config) async fn text(
@@ -29,7 +34,10 @@ pub(in crate::config) async fn text(
     project: &str,
     document: &Document,
 ) -> Result<String> {
-    let defaults = defaults(client).await?;
+    let defaults = Defaults {
+        settings: default_settings(client).await?,
+        jq_version: shipped::default_version(client, shipped::JQ).await,
+    };
     note_lookups(document);
 
     let mut text = yaml::text("project", &json!(project));
@@ -45,6 +53,12 @@ pub(in crate::config) async fn text(
         if let Some(value) = members.get(key) {
             text += &format!("\n{}", yaml::text(key, value));
         }
+    }
+    if text.contains("jq_version: ") {
+        failure::note(
+            "some rules name the older version of jq that they run; without `jq_version`, they \
+             keep it too, and get the newest with their next edit",
+        );
     }
     Ok(text)
 }
@@ -75,7 +89,7 @@ fn unpin(config: &mut Value) {
 
 /// Finds the defaults with a dry run. If the broker cannot do one, they are empty, and the file
 /// spells out all settings.
-async fn defaults(client: &mut Client) -> Result<Defaults> {
+async fn default_settings(client: &mut Client) -> Result<BTreeMap<String, Value>> {
     let samples = [
         ("queues", SAMPLE.to_owned(), json!({})),
         (TOPICS, SAMPLE.to_owned(), json!({})),
@@ -104,7 +118,6 @@ async fn defaults(client: &mut Client) -> Result<Defaults> {
 fn section(resources: &Resources, defaults: &Defaults) -> Map<String, Value> {
     let mut section = Map::new();
     for (kind, configs) in resources.iter().filter(|(_, configs)| !configs.is_empty()) {
-        let defaults = defaults.get(kind).unwrap_or(&Value::Null);
         let configs = configs.iter();
         let entries = configs.map(|(name, config)| (name, resource(kind, config, defaults)));
         section.insert(kind.clone(), entries.collect());
@@ -113,20 +126,23 @@ fn section(resources: &Resources, defaults: &Defaults) -> Map<String, Value> {
 }
 
 /// Converts a resource to its short form, without its defaults and its trial.
-fn resource(kind: &str, config: &Value, defaults: &Value) -> Value {
+fn resource(kind: &str, config: &Value, defaults: &Defaults) -> Value {
     let mut config = config.clone();
     unpin(&mut config);
 
     let mut fields = Fields::from_config(kind, &config);
     let version = fields.values.remove(VERSION);
     let mut settings = fields.body(kind).as_object().cloned().unwrap_or_default();
+    let default_settings = defaults.settings.get(kind).unwrap_or(&Value::Null);
     settings.retain(|name, value| {
-        defaults.get(name) != Some(value) && Some(name.as_str()) != trial_field(kind)
+        default_settings.get(name) != Some(value) && Some(name.as_str()) != trial_field(kind)
     });
+
+    let names_version = |stage: &Value| stage["version"] != defaults.jq_version;
     settings.extend(
         version
             .iter()
-            .flat_map(|version| to_short_fields(kind, version)),
+            .flat_map(|version| to_short_fields(kind, version, &names_version)),
     );
     settings.into()
 }

@@ -1,6 +1,6 @@
 //! Makes a plan, without writing to the broker.
 //!
-//! 1. [`state`] reads the broker.
+//! 1. [`state`] reads the broker, and [`jq_versions`] completes the file's stages from it.
 //! 2. A dry run of the file fills in the defaults, which only the broker knows.
 //! 3. [`compare`] decides what to write.
 //! 4. [`units`] groups the routing differences into changes, and [`review`] gets the broker's
@@ -13,6 +13,7 @@ mod earlier;
 mod effects;
 mod external;
 mod format_5;
+mod jq_versions;
 mod links;
 mod lookups;
 pub(super) mod push;
@@ -82,10 +83,12 @@ pub(super) async fn make(
     project: &Project,
     options: &Options,
 ) -> Result<Plan> {
+    let state = BrokerState::read(client, project, !options.overwrites_all).await?;
+    let project = &state.choose_jq_versions(client, project).await?;
     let planner = Planner {
         project,
         options,
-        state: BrokerState::read(client, project, !options.overwrites_all).await?,
+        state,
     };
     let mut plan = Plan {
         items: planner.compare_all(client).await?,
@@ -400,7 +403,7 @@ impl Planner<'_> {
                 None => fields.set("plugins", Some(&stages)),
             }
         }
-        fields
+        self.state.as_last_applied(key, fields)
     }
 
     /// Converts a refusal of the broker to a blocker, with its position in the file.

@@ -203,7 +203,7 @@ fn reference() -> Value {
 }
 
 fn jq_version() -> Value {
-    text("The version that `jq` means. Default: 1.1.0, and 1.2.0 in a stage with `lookups`.")
+    text("The version that `jq` means. Default: the cluster's newest, for a new expression.")
 }
 
 fn rows() -> Value {

@@ -14,8 +14,8 @@ use super::{
 };
 use crate::input::values::{JsonArg, PluginChoice};
 
-const JQ_HELP: &str = "repeatable. An unchanged expression keeps its version of jq. A new one gets \
-                       1.1.0, or 1.2.0 with lookups";
+const JQ_HELP: &str = "repeatable. An expression keeps the version of jq that it has or had. A new \
+                       one gets the cluster's newest";
 
 /// Reads a jq expression from a file. Line endings are normalized, because they differ between
 /// checkouts and must not create a new version.
@@ -92,7 +92,9 @@ fn pin_args(place: usize) -> [Arg; 3] {
     let jq_version = Arg::new(JQ_VERSION)
         .value_name("VERSION")
         .value_parser(NonEmptyStringValueParser::new())
-        .help("Version of the jq stages, such as 1.2.0; later edits keep it");
+        .help(
+            "Version of the jq stages, such as 1.3.0 [default: the newest, for a new expression]",
+        );
 
     if place == IN_TOPIC {
         return [

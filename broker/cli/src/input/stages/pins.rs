@@ -9,8 +9,8 @@ use std::str::FromStr;
 use anyhow::{Result, bail};
 use serde_json::{Map, Value, json};
 
-use super::JQ;
-use crate::client::{Client, lookups, shipped};
+use super::{JQ, MATCHING};
+use crate::client::{Client, jq_version, lookups};
 use crate::failure::{self, Problem, Usage};
 
 /// The placeholder for the version that a new stage should pin. No real version contains `@`.
@@ -68,7 +68,8 @@ pub(crate) fn of(stage: &Value) -> impl Iterator<Item = (&str, &str)> {
     pins.filter_map(|(name, version)| Some((name.as_str(), version.as_str()?)))
 }
 
-fn has_any(stage: &Value) -> bool {
+/// Returns whether a stage has pins.
+pub(crate) fn has_any(stage: &Value) -> bool {
     of(stage).next().is_some()
 }
 
@@ -144,42 +145,24 @@ impl PinOptions {
         for stage in stages {
             let own_pins = self.unattached.iter().filter(|pin| takes(stage, pin));
             let own_pins = Vec::from_iter(own_pins.cloned());
-            let before = stage.clone();
             self.pin(stage, &own_pins);
-            self.choose_jq_version(stage, Some(&before));
+            self.choose_jq_version(stage);
         }
         Ok(())
     }
 
-    /// Sets the version of a jq stage that names none, if the options, its pins or the stage that
-    /// it replaces require one. Otherwise the stage is left alone.
-    pub(super) fn choose_jq_version(&self, stage: &mut Value, replaced: Option<&Value>) {
+    /// Applies `--jq-version` to a jq stage. Without it, a stage whose version cannot use its pins
+    /// gets a placeholder.
+    pub(super) fn choose_jq_version(&self, stage: &mut Value) {
         if stage["name"] != JQ {
             return;
         }
         if let Some(version) = &self.jq_version {
             stage["version"] = json!(version);
-        } else if let Some(replaced) = replaced.filter(|replaced| is_beyond_defaults(replaced)) {
-            stage["version"] = replaced["version"].clone();
-        } else if has_any(stage) && lacks_lookups(stage) {
-            stage["version"] = json!(shipped::JQ_WITH_LOOKUPS);
+        } else if has_any(stage) && jq_version::lacks_lookups(stage) {
+            stage["version"] = json!(MATCHING);
         }
     }
-}
-
-/// Returns whether a stage has pins, or a version that a bare name would not select. An edit keeps
-/// its version.
-pub(super) fn is_beyond_defaults(stage: &Value) -> bool {
-    let name = stage["name"].as_str().unwrap_or_default();
-    let version = stage["version"].as_str().unwrap_or_default();
-    has_any(stage) || shipped::is_opt_in(name, version)
-}
-
-/// Returns whether a jq stage has no version yet, or a shipped one from before lookups.
-fn lacks_lookups(stage: &Value) -> bool {
-    let version = stage["version"].as_str().unwrap_or_default();
-    let is_placeholder = version.starts_with('@');
-    is_placeholder || shipped::versions(JQ).contains(&version.to_owned())
 }
 
 /// Warns about the lookups that a new list of stages drops although nobody asked for that.
@@ -247,7 +230,7 @@ pub(crate) async fn resolve_new(client: &mut Client, pins: &[Pin]) -> Result<Val
 
 #[cfg(test)]
 mod tests {
-    use super::super::{PluginOptions, shorthand};
+    use super::super::PluginOptions;
     use super::*;
     use crate::testing::try_parse;
 
@@ -268,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stage_keeps_the_pins_and_the_version_that_are_not_named() {
+    fn a_stage_keeps_the_pins_that_are_not_named() {
         let both = json!({"a": "1", "b": "1"});
         let current = [jq("1.2.0", ".x", &both)];
         for (line, expression, lookups) in [
@@ -284,18 +267,24 @@ mod tests {
             ("--no-lookups --lookup b", ".x", json!({"b": "1"})),
             ("--no-lookups --jq .y", ".y", Value::Null),
         ] {
-            let expected = [jq("1.2.0", expression, &lookups)];
-            assert_eq!(updated(&current, line).unwrap(), expected, "{line}");
+            let stages = updated(&current, line).unwrap();
+            let expected = [jq(
+                stages[0]["version"].as_str().unwrap(),
+                expression,
+                &lookups,
+            )];
+            assert_eq!(stages, expected, "{line}");
         }
     }
 
     #[test]
-    fn only_a_lookup_or_a_version_selects_the_later_jq() {
+    fn a_version_stays_unless_it_is_named_or_too_old_for_lookups() {
         let current = [jq("1.1.0", ".x", &Value::Null)];
         for (line, version) in [
-            ("--jq .y", shorthand::MATCHING),
-            ("--jq .x --lookup a", "1.2.0"),
-            ("--lookup a", "1.2.0"),
+            ("--jq .y", MATCHING),
+            ("--jq .x --lookup a", MATCHING),
+            ("--lookup a", MATCHING),
+            ("--no-lookups", "1.1.0"),
             ("--jq-version 1.2.0", "1.2.0"),
             ("--jq .y --jq-version 1.0.0", "1.0.0"),
             ("--plugin jq@1.1.0 --lookup a", "1.1.0"),
@@ -308,14 +297,18 @@ mod tests {
         }
 
         let later = [jq("1.2.0", ".x", &Value::Null)];
-        assert_eq!(updated(&later, "--jq .y").unwrap()[0]["version"], "1.2.0");
+        assert_eq!(
+            updated(&later, "--lookup a").unwrap()[0]["version"],
+            "1.2.0"
+        );
     }
 
     #[test]
     fn in_a_pipeline_a_lookup_belongs_to_the_preceding_stage() {
         let pipeline = updated(&[], "--jq .x --jq .y --lookup a@1").unwrap();
-        let plain = jq(shorthand::MATCHING, ".x", &Value::Null);
-        assert_eq!(pipeline, [plain, jq("1.2.0", ".y", &json!({"a": "1"}))]);
+        let plain = jq(MATCHING, ".x", &Value::Null);
+        let pinning = jq(MATCHING, ".y", &json!({"a": "1"}));
+        assert_eq!(pipeline, [plain, pinning]);
 
         let moved = updated(&pipeline, "--lookup a@2").unwrap();
         assert_eq!(moved[0], pipeline[0]);

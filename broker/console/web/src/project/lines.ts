@@ -3,14 +3,10 @@ import { Document, Scalar, visit } from 'yaml'
 
 import { LongInteger, parse, stringify } from '../api/client'
 import { configOf } from '../api/merge'
-import { stages, type Stage } from '../pipeline'
+import { isJq, label, stages, type Stage } from '../pipeline'
 import { dryPut, dryRun } from '../rights.svelte'
 
 type Config = Record<string, unknown>
-
-/** The versions of jq that the short form stands for, without lookups and with them. */
-const JQ = '1.1.0'
-const JQ_WITH_LOOKUPS = '1.2.0'
 
 /** Trials are not part of a project file, and `fifo` repeats `kind`. */
 const OMITTED = ['canary', 'admission_canary', 'fifo']
@@ -35,9 +31,9 @@ function shortStage(stage: Stage): object {
   // A file names only the lookups. `apply` takes the versions from their files, or keeps the pins.
   const lookups = names.length > 0 ? names : undefined
 
-  const implied = lookups ? JQ_WITH_LOOKUPS : JQ
-  const isShort =
-    stage.name === 'jq' && stage.version === implied && Object.keys(others).length === 0
+  // The short form stands for every version since 1.1.0, since they have the same results.
+  const isInterchangeable = isJq(label([stage])) && stage.version !== '1.0.0'
+  const isShort = isInterchangeable && Object.keys(others).length === 0
   return isShort ? { lookups, jq: expression } : { ...stage, lookups }
 }
 

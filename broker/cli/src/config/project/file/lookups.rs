@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use super::references::Directory;
 use super::secrets::NamedSecrets;
+use crate::client::jq_version;
 use crate::config::project::pins::{self, EXTERNAL, LOOKUPS};
 use crate::config::project::yaml::{Entry, Invalid, Node, Position};
 use crate::input::stages;
@@ -19,9 +20,6 @@ const STAND_IN: &str = "stand-in";
 const FORMS: &str = "a lookup has `file` (with `key`, `value` and `delimiter`), or `rows`, or \
                      `version` and `secrets`";
 const TEST_FORMS: &str = "a lookup of a test has either `rows` or `secrets`";
-
-/// The functions of jq whose first argument names a lookup.
-const JQ_FUNCTIONS: [&str; 3] = ["lookup", "lookup_floor", "hmac"];
 
 /// Lookups by name.
 pub(in crate::config::project) type Definitions = BTreeMap<String, Definition>;
@@ -261,20 +259,9 @@ pub(super) fn unpinned(body: &Value) -> BTreeSet<&str> {
         .into_iter()
         .filter(|stage| stage["name"] == stages::JQ)
     {
-        let expression = stage["config"]["expression"].as_str().unwrap_or_default();
-        for function in JQ_FUNCTIONS {
-            if expression.contains(&format!("def {function}")) {
-                continue;
-            }
-            let call = format!("{function}(\"");
-            let calls = expression.match_indices(&call);
-            let arguments =
-                calls.filter_map(|(at, _)| expression[at + call.len()..].split_once("\";"));
-            let named = arguments
-                .map(|(name, _)| name)
-                .filter(|name| super::is_name(name));
-            names.extend(named.filter(|name| stage[LOOKUPS].get(name).is_none()));
-        }
+        let mut named = jq_version::named_lookups(&stage["config"]);
+        named.retain(|name| super::is_name(name) && stage[LOOKUPS].get(name).is_none());
+        names.extend(named);
     }
     names
 }

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::references::Directory;
 use super::source_digest;
-use crate::client::shipped;
-use crate::config::difference::{JQ_LOOKUPS_VERSION, JQ_VERSION, jq_stage};
+use crate::client::shipped::{self, JQ_WITH_LOOKUPS};
+use crate::config::difference::{JQ_DEFAULT, jq_stage};
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
 use crate::config::project::pins::LOOKUPS;
 use crate::config::project::record::digest_of_bytes;
@@ -52,7 +52,7 @@ impl<'d> Expander<'d> {
         Ok(Self {
             directory,
             jq_version: jq_version
-                .map_or(Ok(JQ_VERSION), read_jq_version)?
+                .map_or(Ok(JQ_DEFAULT), read_jq_version)?
                 .to_owned(),
             cache: BTreeMap::new(),
             used_components: Vec::new(),
@@ -179,10 +179,11 @@ impl<'d> Expander<'d> {
         let text = self.directory.value("", expression)?;
         let mut stage = jq_stage(text.as_str().ok_or_else(not_text)?);
 
-        let lacks_lookups = version_parts(&self.jq_version) < version_parts(JQ_LOOKUPS_VERSION);
+        let lacks_lookups = self.jq_version != JQ_DEFAULT
+            && version_parts(&self.jq_version) < version_parts(JQ_WITH_LOOKUPS);
         stage["version"] = match holder.remove(JQ_VERSION_KEY) {
             Some(own) => read_jq_version(&own)?.into(),
-            None if lacks_lookups && holder.get(LOOKUPS).is_some() => JQ_LOOKUPS_VERSION.into(),
+            None if lacks_lookups && holder.get(LOOKUPS).is_some() => JQ_WITH_LOOKUPS.into(),
             None => self.jq_version.as_str().into(),
         };
         Ok(stage)
@@ -257,7 +258,7 @@ fn read_jq_version(node: &Node) -> Result<&str, Invalid> {
     match node.text("") {
         Ok(version) if version_parts(version).is_some_and(|parts| parts.len() == 3) => Ok(version),
         _ => Err(node.error(format!(
-            "`{JQ_VERSION_KEY}` must be a version such as {JQ_LOOKUPS_VERSION}"
+            "`{JQ_VERSION_KEY}` must be a version such as {JQ_WITH_LOOKUPS}"
         ))),
     }
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::Planner;
 use super::state::{BrokerState, Rollback};
-use crate::client::Client;
+use crate::client::{Client, jq_version};
 use crate::config::fields::VERSION;
 use crate::config::key::{Key, in_account};
 use crate::config::project::changes::{self, history, history::Entry};
@@ -105,6 +105,22 @@ impl BrokerState {
     }
 }
 
+/// Returns whether two versions differ at most in their pins, and in versions of jq that have the
+/// same results.
+fn is_same_logic(one: &Value, other: &Value) -> bool {
+    pins::is_same_rule(&without_jq_versions(one), &without_jq_versions(other))
+}
+
+fn without_jq_versions(version: &Value) -> Value {
+    let mut version = version.clone();
+    for stage in pins::stages_mut(&mut version) {
+        if jq_version::is_interchangeable(stage) {
+            stage["version"] = Value::Null;
+        }
+    }
+    version
+}
+
 fn rolled_back_membership(stored: &StoredResource) -> Option<&Membership> {
     let membership = stored.membership.as_ref();
     membership.filter(|member| member.state == ChangeState::RolledBack)
@@ -142,7 +158,7 @@ fn is_undone(stored: &StoredResource, entries: &[Entry], external: &BTreeSet<&st
         let is_old_side = if entry.moves_only_pins {
             masked(&entry.old) == masked(in_force)
         } else {
-            pins::is_same_rule(&entry.old, in_force)
+            is_same_logic(&entry.old, in_force)
         };
         entry.state == ChangeState::RolledBack && is_old_side
     };
@@ -240,7 +256,7 @@ impl Planner<'_> {
         })
     }
 
-    /// Returns whether the file's version is the rolled-back rule with other tables.
+    /// Returns whether the file's version is the rolled-back rule with other tables, or another jq.
     fn has_only_new_pins(
         &self,
         item: &Item,
@@ -249,7 +265,14 @@ impl Planner<'_> {
     ) -> bool {
         let wanted = item.wanted.get(VERSION);
         if let Some(rollback) = self.state.rollbacks.get(&item.key) {
-            return !rollback.is_table_change && pins::is_same_rule(wanted, &rollback.version);
+            // If only an upgrade of jq was rolled back, another version of it is an edit.
+            let is_upgrade = is_same_logic(&rollback.version, stored.fields.get(VERSION));
+            let is_same = if is_upgrade {
+                pins::is_same_rule(wanted, &rollback.version)
+            } else {
+                is_same_logic(wanted, &rollback.version)
+            };
+            return !rollback.is_table_change && is_same;
         }
 
         // No kept change shows the rule, but its digest fits if it had the tables in force.

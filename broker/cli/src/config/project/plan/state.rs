@@ -45,6 +45,8 @@ pub(super) struct BrokerState {
     pub(super) resources: BTreeMap<Key, StoredResource>,
     /// The stored fields of the file's resources that have pins, with their external versions.
     pub(super) unmasked: BTreeMap<Key, Fields>,
+    /// The bodies of the file's applied resources that leave a version of jq open.
+    pub(super) unversioned: BTreeMap<Key, Value>,
     /// The lookups that the file uses, if the broker has them.
     pub(super) lookups: BTreeMap<Key, Lookup>,
     /// For each of them that a push has on trial, the number of that change.
@@ -105,6 +107,7 @@ impl BrokerState {
         state.find_running_pushes(client).await?;
         state.set_pushes_apart(client, project).await?;
         state.mask_external_pins(project);
+        state.accept_other_jq_versions(project);
         if state.has_changes {
             state.load_rollbacks(client, project).await?;
         }
@@ -144,6 +147,7 @@ impl BrokerState {
             has_changes: true,
             newest_changes: BTreeMap::new(),
             unmasked: BTreeMap::new(),
+            unversioned: BTreeMap::new(),
             lookups: BTreeMap::new(),
             running_pushes: BTreeMap::new(),
             rollbacks: BTreeMap::new(),

@@ -20,6 +20,8 @@ export async function plugins(signal: AbortSignal): Promise<Listed[]> {
   const all = new Map<string, Listed>(page.items.map((one) => [one.name, one]))
   for (const { name, version, description } of page.shipped ?? []) {
     const versions = [...new Set([version, ...(all.get(name)?.versions ?? [])])]
+    // The newest comes first, since a new stage should take it.
+    versions.sort((one, other) => other.localeCompare(one, 'en', { numeric: true }))
     all.set(name, { ...all.get(name), name, versions, shipped: description })
   }
   return [...all.values()].sort((one, other) => one.name.localeCompare(other.name))

@@ -301,8 +301,7 @@ const project = {
   drift: 'A change made here shows as drift in millrace plan, until the project file has it too.',
   lines: 'Lines for millrace.yaml',
   copy: 'Copy the lines',
-  references:
-    'Keep the secrets, $var, $file and wasm references that your file has. Without lookups, “jq:” stands for 1.1.0 here, whatever your jq_version.',
+  references: 'Keep the secrets, $var, $file and wasm references that your file has.',
 }
 
 export const routing = {

@@ -266,8 +266,7 @@ const project: Text['project'] = {
   drift: '在这里所做的更改会在 millrace plan 中显示为漂移，直到项目文件也包含它。',
   lines: 'millrace.yaml 中的写法',
   copy: '复制这些行',
-  references:
-    '请保留文件中原有的密钥、$var、$file 和 wasm 引用。没有查找表时，这里的“jq:”指 1.1.0，与文件的 jq_version 无关。',
+  references: '请保留文件中原有的密钥、$var、$file 和 wasm 引用。',
 }
 
 export const routing: Text = {
