@@ -36,13 +36,19 @@ class Broker:
     """A process that `stack` kills on exit. Without `data`, it gets a temporary directory."""
 
     def __init__(
-        self, stack: ExitStack, program: list[str], port: int, *flags: str, data: str = ""
+        self,
+        stack: ExitStack,
+        program: list[str],
+        port: int,
+        *flags: str,
+        data: str = "",
+        variables: dict[str, str] | None = None,
     ):
         self.port, self.peer, self.ca = port, "", ""
         self.data = data or stack.enter_context(tempfile.TemporaryDirectory())
         command = [*program, "serve", "--data", self.data, "--listen", f"{HOST}:{port}", *flags]
         self.process = stack.enter_context(
-            Popen(command, stdout=DEVNULL, stderr=DEVNULL, env=environment())
+            Popen(command, stdout=DEVNULL, stderr=DEVNULL, env=environment() | (variables or {}))
         )
         stack.callback(self.process.kill)
 
@@ -62,10 +68,11 @@ class Broker:
         command = [*command, "--server", server, "--output=json"]
         return json.loads(check_output(command, env=environment()))
 
-    def cpu_seconds(self) -> float:
-        """User and system time: fields 14 and 15 of `stat` in proc(5)."""
+    def cpu_seconds(self, with_children: bool = False) -> float:
+        """User and system time: fields 14 to 17 of `stat` in proc(5). Children count once ended."""
         fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        ticks = fields[11:15] if with_children else fields[11:13]
+        return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
     def mebibytes(self, field: str) -> int:
         status = Path(f"/proc/{self.process.pid}/status").read_text()
@@ -102,11 +109,16 @@ def free_ports(count: int) -> list[int]:
 
 @contextmanager
 def single(
-    binary: str, *flags: str, data: str = "", under: Sequence[str] = ()
+    binary: str,
+    *flags: str,
+    data: str = "",
+    under: Sequence[str] = (),
+    variables: dict[str, str] | None = None,
 ) -> Iterator[Broker]:
     """A single node that is ready. There is no deadline, since a large restart can take long."""
     with ExitStack() as stack:
-        broker = Broker(stack, [*under, binary], free_ports(1)[0], *flags, data=data)
+        port = free_ports(1)[0]
+        broker = Broker(stack, [*under, binary], port, *flags, data=data, variables=variables)
         while broker.process.poll() is None:
             with suppress(OSError):
                 if "--tls-self-signed" in flags:

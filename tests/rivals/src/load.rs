@@ -4,17 +4,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, future::try_join_all, stream::FuturesUnordered};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep, timeout};
 
-use crate::peer::{Consumer, Load, Peer, Producer};
+use crate::peer::{Consumer, Editor, Load, Peer, Producer};
 use crate::server::Servers;
 use crate::{message, order};
 
-pub static LOADS: [Load; 9] = [
+pub static LOADS: [Load; 11] = [
     load("single", (1, 1), (0, 0)),
     load("parallel", (64, 1), (0, 0)),
     Load {
@@ -33,10 +33,19 @@ pub static LOADS: [Load; 9] = [
         acks_separately: true,
         ..load("separate-acks", (8, 1), (1, 1))
     },
-    // Keep it last: its router and queues stay until the servers stop.
     Load {
         is_routed: true,
         ..load("tenants", (64, 64), (1_000, 1))
+    },
+    Load {
+        is_routed: true,
+        editor: Some(Editor::Jq),
+        ..load("edit-jq", (64, 64), (10, 1))
+    },
+    Load {
+        is_routed: true,
+        editor: Some(Editor::Rust),
+        ..load("edit-rust", (64, 64), (10, 1))
     },
 ];
 
@@ -55,6 +64,7 @@ const fn load(
         shares_client: false,
         acks_separately: false,
         is_routed: false,
+        editor: None,
     }
 }
 
@@ -126,7 +136,14 @@ pub async fn run(
     for (index, producer) in (0..).zip(connections) {
         producers.spawn(run.clone().produce(index, producer));
     }
-    let sample = run.measure(servers, time).await;
+    let sample = tokio::select! {
+        sample = run.measure(servers, time) => sample,
+        // A consumer ends only with an error, and the run would stall without it.
+        Some(ended) = consumers.join_next() => {
+            ended??;
+            bail!("a consumer has stopped");
+        }
+    };
     run.is_over.store(true, Relaxed);
     let drained = timeout(Duration::from_secs(30), run.drain(producers)).await;
     while let Some(failed) = consumers.try_join_next() {
@@ -148,12 +165,9 @@ impl Run {
         } else {
             &self.received
         };
-        if self.load.is_routed {
-            timeout(Duration::from_secs(60), self.warm_tenants())
-                .await
-                .context("the warm-up did not end")?;
-        }
+        self.finish_window().await?;
         sleep(time / 4).await;
+        self.finish_window().await?;
         self.latencies.lock().expect("no task panics").clear();
         let (began, count, cpu) = (
             Instant::now(),
@@ -161,6 +175,7 @@ impl Run {
             servers.cpu_seconds()?,
         );
         sleep(time).await;
+        self.finish_window().await?;
         let count = (counter.load(Relaxed) - count) as f64;
         let rate = count / began.elapsed().as_secs_f64();
         let cpu_micros = (servers.cpu_seconds()? - cpu) * 1e6 / count;
@@ -175,12 +190,21 @@ impl Run {
         })
     }
 
-    /// Waits until the first window of messages is through, which includes some of each tenant.
-    async fn warm_tenants(&self) {
+    /// In a routed load, waits until a whole number of windows has been delivered. The first one
+    /// warms up each tenant. A slow broker delivers a window in a burst, which a run must not cut.
+    async fn finish_window(&self) -> Result<()> {
+        if !self.load.is_routed {
+            return Ok(());
+        }
+
         let window = (self.load.producers * self.load.depth) as u64;
-        while self.received.load(Relaxed) < window {
+        let target = (self.received.load(Relaxed) + 1).next_multiple_of(window);
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while self.received.load(Relaxed) < target {
+            ensure!(Instant::now() < deadline, "deliveries have stalled");
             sleep(Duration::from_millis(10)).await;
         }
+        Ok(())
     }
 
     async fn drain(&self, mut producers: JoinSet<Result<()>>) -> Result<()> {
@@ -217,9 +241,7 @@ impl Run {
             let first = self.sent.fetch_add(batch, Relaxed);
             let numbers = first..first + batch;
             let messages = if load.is_routed {
-                numbers
-                    .map(|number| order::encode(number, load.queues))
-                    .collect()
+                numbers.map(|number| order::encode(number, load)).collect()
             } else {
                 numbers.map(message::encode).collect()
             };

@@ -1,5 +1,6 @@
 //! Drives Millrace, Redis and NATS through the same loads, and prints a Markdown table.
 
+mod edit;
 mod http;
 mod load;
 mod message;
@@ -10,15 +11,17 @@ mod router;
 mod server;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
 use clap::Parser;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::load::{LOADS, Sample};
-use crate::peer::Peer;
+use crate::peer::{Editor, Load, Peer};
 use crate::server::Servers;
 
 #[derive(Parser)]
@@ -27,12 +30,15 @@ struct Options {
     /// `redis-server`, `nats-server` or Millrace binaries. Ratios refer to the first
     #[arg(required = true)]
     binaries: Vec<PathBuf>,
-    /// Cluster sizes. The load `tenants` runs only on one node
+    /// Cluster sizes. The loads `tenants`, `edit-jq` and `edit-rust` run only on one node
     #[arg(long, value_delimiter = ',', default_value = "1,3", value_parser = 1..10)]
     nodes: Vec<i64>,
     /// Run only these loads
     #[arg(long, value_delimiter = ',', value_parser = LOADS.each_ref().map(|it| it.name))]
     loads: Vec<String>,
+    /// The component that `tests/rivals/plugin` builds. The load `edit-rust` runs only with it
+    #[arg(long, value_name = "FILE", required_if_eq("loads", "edit-rust"))]
+    plugin: Option<PathBuf>,
     /// How often the brokers take turns
     #[arg(long, default_value_t = 5)]
     rounds: usize,
@@ -73,50 +79,84 @@ async fn main() -> Result<()> {
 }
 
 async fn measure(options: &Options) -> Result<Samples> {
-    let (time, mut samples) = (
-        Duration::try_from_secs_f64(options.seconds)?,
-        Samples::new(),
-    );
+    let time = Duration::try_from_secs_f64(options.seconds)?;
+    let plugin = options.plugin.as_deref().map(read_plugin).transpose()?;
+    let mut samples = Samples::new();
+
     for &nodes in (0..options.rounds).flat_map(|_| &options.nodes) {
-        for (column, binary) in options.binaries.iter().enumerate() {
-            let mut servers = Servers::new(&options.data, nodes as usize)?;
-            if let Some(micros) = options.sync_delay {
-                // Go makes its system calls itself, so NATS would keep the fast disk.
-                ensure!(
-                    !binary.ends_with("nats-server"),
-                    "NATS ignores --sync-delay"
-                );
-                servers.delay_syncs(micros)?;
-            }
-            let peer: Box<dyn Peer> = match binary.file_name().and_then(|it| it.to_str()) {
-                Some("redis-server") => Box::new(peers::redis::start(binary, &mut servers).await?),
-                Some("nats-server") => Box::new(peers::nats::start(binary, &mut servers).await?),
-                _ => Box::new(peers::millrace::start(binary, &mut servers).await?),
-            };
-            for (row, load) in LOADS.iter().enumerate() {
-                if load.is_routed && nodes > 1 {
-                    continue;
-                }
-                if options.loads.is_empty() || options.loads.iter().any(|it| it == load.name) {
-                    let run = format!("{} x{nodes}, {}", binary.display(), load.name);
-                    let sample = load::run(&*peer, &mut servers, load, time)
+        for rows in row_groups(options, nodes) {
+            for (column, binary) in options.binaries.iter().enumerate() {
+                let mut servers = Servers::new(&options.data, nodes as usize)?;
+                let peer = start(options, binary, plugin.clone(), &mut servers).await?;
+
+                for &row in &rows {
+                    let run = format!("{} x{nodes}, {}", binary.display(), LOADS[row].name);
+                    let sample = load::run(&*peer, &mut servers, &LOADS[row], time)
                         .await
                         .context(run.clone())?;
                     eprintln!(
                         "{run}: {:.0}, {:.1} µs of CPU",
                         sample.value, sample.cpu_micros
                     );
-                    samples
-                        .entry((nodes, row))
-                        .or_default()
-                        .entry(column)
-                        .or_default()
-                        .push(sample);
+
+                    let columns = samples.entry((nodes, row)).or_default();
+                    columns.entry(column).or_default().push(sample);
                 }
             }
         }
     }
     Ok(samples)
+}
+
+fn read_plugin(file: &Path) -> Result<Bytes> {
+    let component = fs::read(file).with_context(|| format!("read {}", file.display()))?;
+    Ok(component.into())
+}
+
+/// Returns the selected indexes of [`LOADS`], in groups that share their servers. A routed load has
+/// servers of its own, since its router and queues stay until they stop.
+fn row_groups(options: &Options, nodes: i64) -> Vec<Vec<usize>> {
+    let (routed_rows, plain_rows): (Vec<_>, Vec<_>) = (0..LOADS.len())
+        .filter(|&row| is_selected(options, &LOADS[row]))
+        .partition(|&row| LOADS[row].is_routed);
+
+    let mut groups = Vec::new();
+    if !plain_rows.is_empty() {
+        groups.push(plain_rows);
+    }
+    if nodes == 1 {
+        groups.extend(routed_rows.into_iter().map(|row| vec![row]));
+    }
+    groups
+}
+
+fn is_selected(options: &Options, load: &Load) -> bool {
+    if options.loads.is_empty() {
+        return load.editor != Some(Editor::Rust) || options.plugin.is_some();
+    }
+    options.loads.iter().any(|name| name == load.name)
+}
+
+async fn start(
+    options: &Options,
+    binary: &Path,
+    plugin: Option<Bytes>,
+    servers: &mut Servers,
+) -> Result<Box<dyn Peer>> {
+    if let Some(micros) = options.sync_delay {
+        // Go makes its system calls itself, so NATS would keep the fast disk.
+        ensure!(
+            !binary.ends_with("nats-server"),
+            "NATS ignores --sync-delay"
+        );
+        servers.delay_syncs(micros)?;
+    }
+
+    Ok(match binary.file_name().and_then(|name| name.to_str()) {
+        Some("redis-server") => Box::new(peers::redis::start(binary, servers).await?),
+        Some("nats-server") => Box::new(peers::nats::start(binary, servers).await?),
+        _ => Box::new(peers::millrace::start(binary, plugin, servers).await?),
+    })
 }
 
 /// The minimum, the median and the maximum.

@@ -1,16 +1,18 @@
 //! The router process, for brokers that cannot route by content.
 //!
 //! It reads a topic's stream in batches, and publishes each message again to its tenant's stream.
+//! If the load edits messages, it first removes their secret.
 //! This program starts itself as the router, and counts its CPU time with the broker's.
 
 use std::env;
 use std::process::Command;
 
 use anyhow::Result;
+use bytes::Bytes;
 use clap::{Parser, ValueEnum};
 
-use crate::order;
 use crate::peer::{Load, Peer};
+use crate::{edit, order};
 
 /// The first argument of a router.
 const FLAG: &str = "--router";
@@ -30,6 +32,8 @@ pub struct Router {
     /// The port of Redis, or the URL of NATS.
     pub address: String,
     pub topic: String,
+    #[arg(long)]
+    edit: bool,
 }
 
 impl Router {
@@ -39,15 +43,24 @@ impl Router {
         is_router.then(|| Self::parse_from(env::args_os().skip(1)))
     }
 
-    /// Returns the stream of the tenant that a message names.
-    pub fn destination(&self, body: &[u8]) -> Result<String> {
-        Ok(tenant_stream(&self.topic, order::tenant(body)?))
+    /// Returns the stream of the tenant that a message names, and the body to publish there.
+    pub fn route(&self, body: Bytes) -> Result<(String, Bytes)> {
+        if !self.edit {
+            return Ok((tenant_stream(&self.topic, order::tenant(&body)?), body));
+        }
+
+        let edited = edit::remove_secret(&body)?;
+        let stream = tenant_stream(&self.topic, edited.tenant.parse()?);
+        Ok((stream, edited.body.into()))
     }
 }
 
 pub fn command(broker: &str, address: &str, load: &Load) -> Result<Command> {
     let mut command = Command::new(env::current_exe()?);
     command.args([FLAG, broker, address, load.name]);
+    if load.editor.is_some() {
+        command.arg("--edit");
+    }
     Ok(command)
 }
 

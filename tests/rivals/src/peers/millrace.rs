@@ -4,28 +4,37 @@ use std::fmt::Write;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::{Buf, Bytes};
 use hyper::Method;
 use millrace_client::{Client, Topic};
 use serde::{Deserialize, de::IgnoredAny};
-use serde_json::{json, value::RawValue};
+use serde_json::{Map, Value, json, value::RawValue};
+use tokio::time::sleep;
 
 use crate::http::Connection;
-use crate::peer::{Confirm, Consumer, Load, PREFETCH, Peer, Producer};
+use crate::peer::{Confirm, Consumer, Editor, Load, PREFETCH, Peer, Producer};
 use crate::server::Servers;
 
 const JSON: &str = "application/json";
 const BATCH: &str = "application/cloudevents-batch+json";
+const WASM: &str = "application/wasm";
 
 pub struct Millrace {
     addresses: Vec<String>,
+    /// The component for [`Editor::Rust`].
+    plugin: Option<Bytes>,
 }
 
-pub async fn start(binary: &Path, servers: &mut Servers) -> Result<Millrace> {
+pub async fn start(
+    binary: &Path,
+    plugin: Option<Bytes>,
+    servers: &mut Servers,
+) -> Result<Millrace> {
     let address = |port: u16| format!("127.0.0.1:{port}");
     let ports = servers.ports.clone();
     let members: Vec<_> = (1..)
@@ -51,6 +60,7 @@ pub async fn start(binary: &Path, servers: &mut Servers) -> Result<Millrace> {
     }
     let broker = Millrace {
         addresses: ports.iter().map(|it| address(it.0)).collect(),
+        plugin,
     };
     servers.wait(async || broker.check_settled().await).await?;
     Ok(broker)
@@ -67,7 +77,7 @@ impl Millrace {
             let plan = connection
                 .call(Method::GET, "/v1/cluster/plan", JSON, Bytes::new())
                 .await?;
-            let plan: serde_json::Value = serde_json::from_slice(&plan)?;
+            let plan: Value = serde_json::from_slice(&plan)?;
             ensure!(
                 plan["steps"] == json!([]) && plan["warnings"] == json!([]),
                 "{plan}"
@@ -87,6 +97,102 @@ impl Millrace {
             .await
             .map(drop)
     }
+
+    /// Repeats a `PUT` until the plugin that it needs is compiled.
+    async fn put_compiled(&self, path: &str, kind: &str, body: Bytes) -> Result<()> {
+        loop {
+            let mut connection = self.connect(0).await?;
+            match connection.call(Method::PUT, path, kind, body.clone()).await {
+                Err(error) if is_compiling(&error) => sleep(Duration::from_secs(1)).await,
+                result => return result.map(drop),
+            }
+        }
+    }
+
+    /// Gives each tenant a subscription with a filter.
+    async fn subscribe_filters(&self, load: &Load) -> Result<()> {
+        let topic = load.name;
+        for tenant in 0..load.queues {
+            let queue = format!("{topic}-{tenant}");
+            let filter = json!({"scope": "data", "match": {"tenant": [tenant.to_string()]}});
+            let body = json!({"to": {"queue": queue}, "filter": filter}).to_string();
+            let path = format!("topics/{topic}/subscriptions/{queue}");
+            self.change(Method::PUT, path, &body).await?;
+        }
+        Ok(())
+    }
+
+    /// Creates one subscription, whose plugin has a destination for each tenant.
+    async fn subscribe_plugin(&self, load: &Load, editor: Editor) -> Result<()> {
+        let plugin = match editor {
+            Editor::Jq => json!({
+                "name": "jq",
+                "version": self.newest_jq().await?,
+                "config": {"expression": "del(.secret) | to(.tenant)"},
+            }),
+            Editor::Rust => {
+                let component = self.plugin.clone().context("--plugin is missing")?;
+                self.put_compiled("/v1/plugins/edit/versions/1", WASM, component)
+                    .await?;
+                json!({"name": "edit", "version": "1"})
+            }
+        };
+
+        let topic = load.name;
+        let destinations: Map<_, _> = (0..load.queues)
+            .map(|tenant| {
+                (
+                    tenant.to_string(),
+                    json!({"queue": format!("{topic}-{tenant}")}),
+                )
+            })
+            .collect();
+        let subscription = json!({
+            "plugin": plugin,
+            "to": {"destinations": destinations},
+            "on_failure": "reject",
+        });
+
+        let path = format!("/v1/topics/{topic}/subscriptions/edit");
+        self.put_compiled(&path, JSON, subscription.to_string().into())
+            .await
+    }
+
+    async fn newest_jq(&self) -> Result<String> {
+        let mut connection = self.connect(0).await?;
+        let response = connection
+            .call(Method::GET, "/v1/plugins", JSON, Bytes::new())
+            .await?;
+        let plugins: Plugins = serde_json::from_slice(&response)?;
+
+        plugins
+            .shipped
+            .into_iter()
+            .filter(|plugin| plugin.name == "jq")
+            .map(|plugin| plugin.version)
+            .max_by_key(|version| version_numbers(version))
+            .context("the binary ships no jq")
+    }
+}
+
+#[derive(Deserialize)]
+struct Plugins {
+    shipped: Vec<ShippedPlugin>,
+}
+
+#[derive(Deserialize)]
+struct ShippedPlugin {
+    name: String,
+    version: String,
+}
+
+fn version_numbers(version: &str) -> Vec<u32> {
+    version.split('.').flat_map(str::parse).collect()
+}
+
+fn is_compiling(error: &anyhow::Error) -> bool {
+    let text = error.to_string();
+    text.contains("\"compiling\"") || text.contains("still being compiled")
 }
 
 #[async_trait]
@@ -117,14 +223,13 @@ impl Peer for Millrace {
         self.create(topic, 0).await?;
 
         for tenant in 0..load.queues {
-            let queue = format!("{topic}-{tenant}");
-            self.change(Method::PUT, format!("queues/{queue}"), "{}")
+            self.change(Method::PUT, format!("queues/{topic}-{tenant}"), "{}")
                 .await?;
+        }
 
-            let filter = json!({"scope": "data", "match": {"tenant": [tenant.to_string()]}});
-            let body = json!({"to": {"queue": queue}, "filter": filter}).to_string();
-            let path = format!("topics/{topic}/subscriptions/{queue}");
-            self.change(Method::PUT, path, &body).await?;
+        match load.editor {
+            Some(editor) => self.subscribe_plugin(load, editor).await?,
+            None => self.subscribe_filters(load).await?,
         }
         Ok(None)
     }

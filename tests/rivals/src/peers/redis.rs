@@ -287,7 +287,7 @@ async fn route_batches(router: &Router, worker: usize) -> Result<()> {
         let mut pipeline = redis::pipe();
         pipeline.atomic();
         for body in bodies.drain(..) {
-            let stream = router.destination(&body)?;
+            let (stream, body) = router.route(body)?;
             pipeline
                 .cmd("XADD")
                 .arg(stream)
