@@ -58,6 +58,7 @@ impl Machine<dyn Tables> {
         self.parked.audit_events(&self.tables, &mut violations)?;
 
         self.sweeps.audit(&self.tables, &mut violations)?;
+        self.histories.audit(&self.tables, &mut violations)?;
         self.outboxes.audit(&self.tables, &mut violations)?;
         self.outboxes.audit_rows(&self.tables, &mut violations)?;
         self.inboxes.audit(&self.tables, &mut violations)?;

@@ -26,6 +26,7 @@ mod audit;
 mod catalog;
 mod deduplication;
 mod group;
+mod history;
 mod jobs;
 mod machine;
 mod messaging;

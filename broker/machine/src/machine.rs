@@ -18,12 +18,13 @@ use millrace_model::messaging::intake::FreeCapacity;
 use millrace_model::observe::metric::{QueueStats, TopicStats};
 use millrace_model::{
     Batch, Catalog, Fault, FormatVersion, GroupId, Outcome, QueueId, Revision, SubscriptionId,
-    Tables, Timestamp, TopicId,
+    Tables, Timestamp, TopicId, limit,
 };
 
 use crate::catalog::{CatalogState, format};
 use crate::deduplication::Deduplications;
 use crate::group::GroupState;
+use crate::history::Histories;
 use crate::jobs::cursor::Cursors;
 use crate::jobs::redrive_task::Redrives;
 use crate::messaging::inbox::Inboxes;
@@ -60,6 +61,7 @@ pub struct Machine<T: Tables + ?Sized> {
     pub(crate) state: GroupState,
     pub(crate) catalog: CatalogState,
     pub(crate) queues: Queues,
+    pub(crate) histories: Histories,
     pub(crate) topics: Topics,
     pub(crate) parked: ParkedLists,
     pub(crate) deduplications: Deduplications,
@@ -115,6 +117,7 @@ impl<T: Tables + 'static> Machine<T> {
             vacancies: BTreeMap::new(),
             catalog: CatalogState::open(&tables, state.revision)?,
             queues: Queues::open(&tables, conditions, |id| moves.is_elsewhere(id))?,
+            histories: Histories::open(&tables)?,
             topics: Topics::open(&tables, &cursors)?,
             parked: ParkedLists::open(&tables)?,
             deduplications: Deduplications::open(&tables, &state)?,
@@ -258,6 +261,13 @@ impl Machine<dyn Tables> {
         self.redrives.finish(&mut self.tables);
         self.redos.finish(&mut self.tables);
 
+        for (queue, exits) in self.queues.take_exits() {
+            self.histories
+                .record(&mut self.tables, self.state.time, queue, exits)?;
+        }
+        self.histories
+            .trim(&mut self.tables, limit::HISTORY_BYTES_MAX)?;
+
         if self.state != *before {
             self.state.write(&mut self.tables);
         }
@@ -277,6 +287,7 @@ impl Machine<dyn Tables> {
         self.queues = Queues::open(&self.tables, self.conditions(), |id| {
             self.moves.is_elsewhere(id)
         })?;
+        self.histories = Histories::open(&self.tables)?;
         self.cursors = Cursors::open(&self.tables)?;
         self.topics = Topics::open(&self.tables, &self.cursors)?;
         self.parked = ParkedLists::open(&self.tables)?;
@@ -338,6 +349,12 @@ impl Machine<dyn Tables> {
     #[must_use]
     pub fn retained_bytes(&self) -> u64 {
         self.topics.bytes()
+    }
+
+    /// Returns the size of the histories of all queues.
+    #[must_use]
+    pub fn history_bytes(&self) -> u64 {
+        self.histories.bytes()
     }
 
     /// Returns the catalog, which is empty in a data group.

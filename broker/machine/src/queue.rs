@@ -1,7 +1,8 @@
 //! The rules of a single queue, and the [`collection`] of a group's queues.
 //!
-//! Owns the rows of entries and their indexes. [`Queue`] lists the invariants. Uses only `storage`
-//! and `group`, so commands that involve anything else are in `messaging`, `jobs` and `moves`.
+//! Owns the rows of entries and their indexes. [`Queue`] lists the invariants. Uses only `storage`,
+//! `group` and `history`, so commands that involve anything else are in `messaging`, `jobs` and
+//! `moves`.
 //!
 //! Terms of this folder:
 //! - An *entry* is one event in one queue. Its *sequence* is its number there.
@@ -19,6 +20,7 @@ pub(crate) mod collection;
 mod corrections;
 mod delays;
 mod entry;
+mod exits;
 mod expire;
 mod failing;
 mod incoming;
@@ -48,10 +50,11 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use millrace_model::base::row as codec;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::messaging::intake::FreeCapacity;
-use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Feature, QueueId, Refusal, Tables, Timestamp, limit};
 
+use crate::history::Exits;
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_row};
 use acked::AckedRange;
@@ -131,6 +134,8 @@ pub(crate) struct Queue {
     /// Caches the acceptance time of a head entry that has always been ready.
     ready_head: Option<age::ReadyHead>,
     unreceived: Unreceived,
+    /// The exits of this batch, for the history.
+    exits: Exits,
     /// Whether a command of this batch may have changed the queue.
     is_touched: bool,
     /// The time under which the queue is listed in the collection's index of due work.
@@ -164,6 +169,7 @@ impl Queue {
             unreceived_since: None,
             ready_head: None,
             unreceived: Unreceived::default(),
+            exits: Exits::default(),
             is_touched: false,
             listed_at: None,
         }
@@ -423,7 +429,7 @@ impl Queue {
         }
         let is_counted = self.row.entries > 0 && self.row.bytes >= entry.bytes();
         assert!(is_counted, "queue {} counts entry {sequence}", self.id);
-        self.row.totals.leave(exit);
+        self.note_exit(sequence, entry, exit);
         self.row.entries -= 1;
         self.row.bytes -= entry.bytes();
     }

@@ -14,7 +14,7 @@ mod topics;
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::log::command::CatalogUpdate;
-use millrace_model::{Fault, GroupId, PayloadRef, Revision, Tables, limit};
+use millrace_model::{Fault, Feature, GroupId, PayloadRef, Revision, Tables, limit};
 use serde::Serialize;
 
 use crate::Machine;
@@ -95,6 +95,10 @@ pub fn reconcile(
         salvage.step(group, |machine| {
             machine.state.revision = catalog.revision;
             machine.state.time = at;
+            // The exits in lost entries are unknown.
+            if machine.format.has(Feature::History) {
+                machine.histories.begin_all(&mut machine.tables, at);
+            }
             machine.change(CatalogUpdate::Format {
                 version: catalog.version,
             })

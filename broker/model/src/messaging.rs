@@ -4,6 +4,7 @@
 
 pub mod dead_letter;
 pub mod decision;
+pub mod exit;
 pub mod intake;
 pub mod kind;
 pub mod memory;
@@ -14,6 +15,7 @@ pub mod partition;
 pub mod receipt;
 pub(crate) mod stamp;
 pub mod state;
+pub mod timeline;
 pub mod timer;
 pub mod totals;
 pub mod transaction;

@@ -10,6 +10,7 @@ mod hazard;
 pub mod impact;
 pub mod lookup_change;
 pub mod redo;
+pub mod resend;
 pub mod review;
 pub mod score;
 pub mod trial;

@@ -1,5 +1,6 @@
 //! Drops retained events early if that gives a majority of a group enough disk space, so that its
-//! queues keep accepting events. The audit log names each dropped range.
+//! queues keep accepting events. The histories of queues go first. The audit log names each dropped
+//! range.
 
 mod effect;
 mod plan;
@@ -70,6 +71,11 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
 /// still needed or something else has taken their space, and more would be lost in vain.
 async fn relieve(node: &Node, group: &Group, relief: &Relief) {
     let before = read_disk(node, relief.member);
+    if let Err(unavailable) = drop_histories(group).await {
+        tracing::debug!(group = %group.id(), %unavailable, "could not drop the histories");
+        return;
+    }
+
     let mut drops = Unrecorded::new();
     for (topic, bytes) in &relief.parts {
         if let Err(unavailable) = drop_retained(node, group, *topic, *bytes, &mut drops).await {
@@ -98,6 +104,27 @@ async fn relieve(node: &Node, group: &Group, relief: &Relief) {
         }
         tokio::time::sleep_until(millrace_transport::next_tick(EFFECT_INTERVAL)).await;
     }
+}
+
+/// Drops the histories of the group's queues, in steps. Exits that are recorded meanwhile may stay.
+async fn drop_histories(group: &Group) -> Result<(), Unavailable> {
+    let bytes = group.view().history_bytes.load(Ordering::Relaxed);
+    let mut dropped_bytes = 0;
+    while dropped_bytes < bytes {
+        let proposal = Proposal::bare(Command::DropHistory);
+        let Outcome::Purged(step_bytes @ 1..) = group.propose(proposal).await? else {
+            break;
+        };
+        dropped_bytes += step_bytes;
+    }
+
+    if dropped_bytes > 0 {
+        tracing::warn!(
+            group = %group.id(), bytes = dropped_bytes,
+            "disk space is short: dropped the histories of queues"
+        );
+    }
+    Ok(())
 }
 
 /// This node's own writes stand in for those of the member, which reports none.

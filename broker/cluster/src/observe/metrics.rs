@@ -91,7 +91,7 @@ fn payloads(page: &mut Page<'_>, node: &Node) -> fmt::Result {
 type GroupFamily<N> = (Family, fn(&Group) -> N);
 
 #[rustfmt::skip]
-const COUNTS: [GroupFamily<u64>; 15] = [
+const COUNTS: [GroupFamily<u64>; 16] = [
     (counter("millrace_group_carried_deliveries", "Deliveries that this node relayed to other groups."),
      |group| group.view().carried.load(Ordering::Relaxed)),
     (gauge("millrace_group_leaving_queues", "Queues of the group that are moving to another group."),
@@ -102,6 +102,8 @@ const COUNTS: [GroupFamily<u64>; 15] = [
      |group| group.view().dropped.load(Ordering::Relaxed)),
     (gauge("millrace_group_kept_bytes", "Bytes of events retained by the topics of the group."),
      |group| group.view().kept_bytes.load(Ordering::Relaxed)),
+    (gauge("millrace_group_history_bytes", "Bytes of the histories of the group's queues."),
+     |group| group.view().history_bytes.load(Ordering::Relaxed)),
     (gauge("millrace_group_applied_index", "Index of the last log entry that this node applied."),
      |group| group.view().applied.load(Ordering::Acquire)),
     (gauge("millrace_group_is_leader", "1 on the leader of the group, otherwise 0."),

@@ -474,6 +474,8 @@ impl Applier {
         *self.view.sync.lock() = self.machine.time_sync();
         let kept = self.machine.retained_bytes();
         self.view.kept_bytes.store(kept, Ordering::Relaxed);
+        let history = self.machine.history_bytes();
+        self.view.history_bytes.store(history, Ordering::Relaxed);
         set(&self.view.revision, self.machine.revision());
 
         let due = self.machine.next_due().unwrap_or(Timestamp::MAX);

@@ -19,12 +19,14 @@ use millrace_model::jobs::cursor::Cursor;
 use millrace_model::jobs::redrive::RedriveTask;
 use millrace_model::log::command::Receive;
 use millrace_model::log::command::Settle;
+use millrace_model::log::outcome::Rewound;
 use millrace_model::log::outcome::{Accepted, Lease};
 use millrace_model::log::query::Footprint;
 use millrace_model::log::query::{
     DeliveryRecords, EventRecord, ParkedEvent, PeekedEntry, RetainedEvents,
 };
 use millrace_model::messaging::decision::Decisions;
+use millrace_model::messaging::exit::ExitPage;
 use millrace_model::messaging::intake::FreeCapacity;
 use millrace_model::messaging::partition::Handover;
 use millrace_model::messaging::state;
@@ -335,6 +337,8 @@ pub(crate) enum WireQueryResponse {
     Delays(Vec<(u64, Option<u64>)>),
     /// As `Trail`, if a record has the counts of a redo. Since format 7.
     RedoTrail(Vec<RedoRecord>),
+    Exits(ExitPage),
+    Rewindable(Rewound),
 }
 
 /// The wire form of `Unavailable`.
@@ -413,6 +417,8 @@ impl WireQueryResponse {
             QueryResponse::Delays(delays) => Self::Delays(delays),
             QueryResponse::Acceptances(events) => Self::Acceptances(events),
             QueryResponse::Time(at) => Self::Time(at),
+            QueryResponse::Exits(page) => Self::Exits(page),
+            QueryResponse::Rewindable(count) => Self::Rewindable(count),
             QueryResponse::Catalog(_) | QueryResponse::Audit(_) => return None,
         })
     }
@@ -448,6 +454,8 @@ impl From<WireQueryResponse> for QueryResponse {
             WireQueryResponse::Delays(delays) => Self::Delays(delays),
             WireQueryResponse::Acceptances(events) => Self::Acceptances(events),
             WireQueryResponse::Time(at) => Self::Time(at),
+            WireQueryResponse::Exits(page) => Self::Exits(page),
+            WireQueryResponse::Rewindable(count) => Self::Rewindable(count),
         }
     }
 }

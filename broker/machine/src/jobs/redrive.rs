@@ -274,7 +274,7 @@ impl Machine<dyn Tables> {
         let is_repair = self.intake_for_repair(&[entry.payload]).is_repair();
         let marks = entry.marks().without_expiry();
         let queue = dead_letter_queue(&mut self.queues, redrive);
-        let payload = queue.remove_redriven(&mut self.tables, sequence, entry);
+        let payload = queue.remove_redriven(&mut self.tables, sequence, entry, to);
 
         if let Some(group) = redrive.group {
             self.fill_vacancy(to, entry.payload);

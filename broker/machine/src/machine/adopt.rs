@@ -1,7 +1,7 @@
 //! Applies catalog updates in a data group.
 
 use millrace_model::log::command::{Adopt, CatalogUpdate};
-use millrace_model::{Fault, FormatVersion, Outcome, QueueId, SubscriptionId, Tables};
+use millrace_model::{Fault, Feature, FormatVersion, Outcome, QueueId, SubscriptionId, Tables};
 
 use super::Machine;
 use crate::catalog::format;
@@ -62,7 +62,7 @@ impl Machine<dyn Tables> {
             }
             CatalogUpdate::QueueStays { id } => self.cancel_awaited(id),
             CatalogUpdate::QueueLeft { id, revision } => self.finish_departure(id, revision),
-            CatalogUpdate::QueueDeleted { id } => self.drop_queue(id),
+            CatalogUpdate::QueueDeleted { id } => self.drop_queue(id)?,
             CatalogUpdate::SetTopicRetention { id, retention } => {
                 let dead = self.topics.set_retention(id, retention);
                 self.sweeps.add_retained(&mut self.tables, id, dead);
@@ -108,6 +108,12 @@ impl Machine<dyn Tables> {
 
     fn adopt_format(&mut self, format: FormatVersion) -> Result<(), Fault> {
         if format > self.format {
+            // A group that has never had a queue has missed no exit.
+            let begins_history = format.has(Feature::History) && !self.format.has(Feature::History);
+            if begins_history && self.has_had_queues()? {
+                self.histories.begin_all(&mut self.tables, self.state.time);
+            }
+
             format::write(&mut self.tables, format)?;
             self.format = format;
             self.queues.set_conditions(self.conditions());
@@ -115,9 +121,29 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
+    /// Whether a queue is in this group, or has moved away from it.
+    fn has_had_queues(&self) -> Result<bool, Fault> {
+        for tag in [keys::QUEUE_CONFIG, keys::DEPARTED] {
+            let (from, until) = keys::tag_range(tag);
+            if !self.tables.scan(&from, &until, 1)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Stores the settings of a queue, and creates the queue if it is new.
     pub(crate) fn set_queue(&mut self, id: QueueId, settings: &Settings) -> Result<(), Fault> {
         let key = keys::numbered(keys::QUEUE_CONFIG, id.0);
+        if settings.config.history
+            && self.format.has(Feature::History)
+            && let Some(former) = self.tables.get(&key)?
+            && !Settings::decode(&former)?.config.history
+        {
+            self.histories
+                .begin(&mut self.tables, self.state.time, id)?;
+        }
+
         self.tables.put(&key, settings.encode());
         let rules = Rules::new(settings, self.conditions());
         match self.queues.touch(id) {
@@ -146,11 +172,12 @@ impl Machine<dyn Tables> {
         self.tables.put(&deleted_key, Vec::new());
     }
 
-    fn drop_queue(&mut self, id: QueueId) {
+    fn drop_queue(&mut self, id: QueueId) -> Result<(), Fault> {
         self.redrives.remove(&mut self.tables, id);
         match self.queues.remove(id) {
             Some(queue) => self.sweep_queue(id, queue),
             None => self.drop_move(id),
         }
+        self.histories.forget(&mut self.tables, id)
     }
 }

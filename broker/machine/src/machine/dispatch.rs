@@ -1,5 +1,6 @@
 //! Dispatches each command of the log to the folder that implements it.
 
+use millrace_model::messaging::exit::Exit;
 use millrace_model::{Command, Fault, Outcome, PayloadRef, Refusal, Tables};
 
 use super::Machine;
@@ -41,6 +42,9 @@ impl Machine<dyn Tables> {
             Command::Settle(settle) => return self.settle(&settle),
             Command::Withhold(withhold) => return Ok(self.withhold(withhold)),
             Command::Purge(purge) => return self.purge(purge),
+            Command::Retract(wrong) => {
+                return self.delete_entry(wrong.queue, wrong.sequence, Exit::Retracted);
+            }
             Command::Redrive(redrive) => return self.redrive(&redrive),
             Command::RedriveStep(step) => return self.redrive_step(step),
             Command::RedriveSelected(redrive) => return self.redrive_selected(&redrive),
@@ -64,6 +68,7 @@ impl Machine<dyn Tables> {
             Command::TopicGivesWay { topic, bytes } => {
                 return self.free_disk_space(Some(topic), bytes);
             }
+            Command::DropHistory => Outcome::Purged(self.histories.give_way(&mut self.tables)?),
             Command::Advance(advance) => return self.advance(&advance, payloads),
             Command::Replay(replay) => return self.replay(&replay),
             Command::SetState(set) => return self.set_state(&set),

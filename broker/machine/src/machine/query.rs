@@ -168,6 +168,31 @@ impl Machine<dyn Tables> {
             Query::TopicFootprint(id, subscriptions) => self
                 .topic_footprint(*id, subscriptions)
                 .map(QueryResponse::Footprint),
+            Query::Exits {
+                queue,
+                from,
+                filter,
+                limit,
+            } => {
+                let start = (*queue, *from);
+                let now = self.state.time;
+                let mut page = self
+                    .histories
+                    .search(&self.tables, now, start, filter, *limit)?;
+                page.is_purging = self.sweeps.is_purging(*queue);
+                Ok(QueryResponse::Exits(page))
+            }
+            Query::Rewindable {
+                queue: id,
+                accepted,
+                from,
+            } => self.with_queue(*id, |queue| {
+                if queue.awaits_acked() {
+                    return Ok(QueryResponse::Refused(Refusal::QueueMoving((*id).into())));
+                }
+                let counted = queue.count_rewindable(&self.tables, accepted, *from)?;
+                Ok(QueryResponse::Rewindable(counted))
+            }),
             Query::Audit => self.run_audit(),
         }
     }

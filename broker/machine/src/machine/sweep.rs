@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use millrace_model::base::row;
+use millrace_model::messaging::exit::ExitOutcome;
 use millrace_model::{Fault, Lane, QueueId, SubscriptionId, Tables, TopicId};
 use serde::{Deserialize, Serialize};
 
+use crate::history::Exits;
 use crate::messaging::parked::ParkedRow;
 use crate::plugin_state::values::{self, StateGaps};
 use crate::queue::{AckedEntry, Entry, OpenLane};
@@ -25,6 +27,17 @@ const VALUE_WORK: usize = 16;
 struct Sweep {
     next: u64,
     until: u64,
+    /// The entries whose exits the history is to record. The others have moved to another group.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    purged: Vec<Range<u64>>,
+}
+
+/// The entries that a step of the sweeps has removed.
+#[derive(Default)]
+pub(crate) struct Swept {
+    /// The queue and the sequence of each.
+    pub(crate) entries: Vec<(QueueId, u64)>,
+    pub(crate) exits: BTreeMap<QueueId, Exits>,
 }
 
 /// The pending sweeps, by row tag and owner id.
@@ -43,6 +56,15 @@ pub(crate) struct Sweeps {
 struct SweepId {
     kind: u8,
     id: u32,
+}
+
+impl SweepId {
+    fn entries(queue: QueueId) -> Self {
+        Self {
+            kind: keys::ENTRY,
+            id: queue.0,
+        }
+    }
 }
 
 impl Sweeps {
@@ -69,6 +91,28 @@ impl Sweeps {
         dead: Range<u64>,
     ) {
         self.add(tables, keys::ENTRY, queue.0, dead);
+    }
+
+    /// As [`Self::add_entries`], for entries whose exits the history is to record.
+    pub(crate) fn add_purged(&mut self, tables: &mut dyn Tables, queue: QueueId, dead: Range<u64>) {
+        if dead.is_empty() {
+            return;
+        }
+        self.add_entries(tables, queue, dead.clone());
+
+        let id = SweepId::entries(queue);
+        let sweep = self.sweeps.get_mut(&id).expect("it was just added");
+        match sweep.purged.last_mut() {
+            Some(last) if last.end == dead.start => last.end = dead.end,
+            _ => sweep.purged.push(dead),
+        }
+        tables.put(&keys::sweep(id.kind, id.id), row::encode(sweep));
+    }
+
+    /// Whether the history has yet to record the exits of purged entries.
+    pub(crate) fn is_purging(&self, queue: QueueId) -> bool {
+        let sweep = self.sweeps.get(&SweepId::entries(queue));
+        sweep.is_some_and(|sweep| sweep.purged.iter().any(|purged| purged.end > sweep.next))
     }
 
     /// Adds turns: the rows that set the order in which a queue serves its lanes (message keys).
@@ -110,20 +154,20 @@ impl Sweeps {
         let sweep = self.sweeps.entry(SweepId { kind, id }).or_insert(Sweep {
             next: dead.start,
             until: dead.start,
+            purged: Vec::new(),
         });
         assert!(sweep.until <= dead.start, "dead ranges are added in order");
         sweep.until = dead.end;
         tables.put(&keys::sweep(kind, id), row::encode(sweep));
     }
 
-    /// Removes dead rows within `budget`, and returns the work done. Adds the queue and the
-    /// sequence of each removed entry to `swept`.
+    /// Removes dead rows within `budget`, and returns the work done.
     pub(crate) fn run(
         &mut self,
         tables: &mut dyn Tables,
         gaps: &StateGaps,
         budget: usize,
-        swept: &mut Vec<(QueueId, u64)>,
+        swept: &mut Swept,
     ) -> Result<usize, Fault> {
         let mut work = 0;
         while work < budget
@@ -172,7 +216,7 @@ impl Sweep {
         gaps: &StateGaps,
         sweep_id: SweepId,
         budget: usize,
-        swept: &mut Vec<(QueueId, u64)>,
+        swept: &mut Swept,
     ) -> Result<usize, Fault> {
         let SweepId { kind, id } = sweep_id;
         if kind == keys::VALUE {
@@ -200,7 +244,11 @@ impl Sweep {
             remove_dependents(tables, kind, id, sequence, value)?;
             tables.remove(key);
             if kind == keys::ENTRY {
-                swept.push((QueueId(id), sequence));
+                swept.entries.push((QueueId(id), sequence));
+            }
+            if self.purged.iter().any(|purged| purged.contains(&sequence)) {
+                let exit = Entry::decode(value)?.exit_record(sequence, ExitOutcome::Purged);
+                swept.exits.entry(QueueId(id)).or_default().push(exit);
             }
             self.next = sequence + 1;
         }

@@ -35,7 +35,7 @@ impl Machine<dyn Tables> {
         Outcome::TimeSynced(self.state.sync.offset_ms)
     }
 
-    /// Whether a jump of the time could end anything early.
+    /// Whether a jump of the time could end anything early, other than a history.
     fn depends_on_time(&mut self) -> bool {
         // Include what earlier commands of this batch have stored.
         self.queues.reindex_touched();
@@ -43,7 +43,7 @@ impl Machine<dyn Tables> {
 
         let mut queues = self.queues.iter();
         let mut outboxes = self.outboxes();
-        self.next_due().is_some()
+        self.next_deadline().is_some()
             || self.is_held()
             || self.retained_bytes() > 0
             // Plugin states and timers belong to cursors.

@@ -1,7 +1,8 @@
 //! The commands of consumers on one queue: receive, settle, rewind, retry and purge.
 
 use millrace_model::log::command::{Purge, Receive, RetryNow, Rewind, Settle};
-use millrace_model::{Fault, Outcome, Refusal, Tables};
+use millrace_model::messaging::exit::Exit;
+use millrace_model::{Fault, Outcome, QueueId, Refusal, Tables};
 
 use crate::Machine;
 use crate::queue::Wanted;
@@ -77,21 +78,47 @@ impl Machine<dyn Tables> {
     /// Deletes one entry, or all of them. In the second case, later ticks sweep the rows.
     pub(crate) fn purge(&mut self, purge: Purge) -> Result<Outcome, Fault> {
         let id = purge.queue;
+        if let Some(sequence) = purge.sequence {
+            return self.delete_entry(id, sequence, Exit::Deleted);
+        }
         let Some(queue) = self.queues.touch(id) else {
             return Ok(self.refuse_queue(id));
         };
 
-        if let Some(sequence) = purge.sequence {
-            return Ok(match queue.cancel(&mut self.tables, sequence, false)? {
-                Ok(was_there) => Outcome::Purged(was_there.into()),
-                Err(refusal) => Outcome::Refused(refusal),
-            });
-        }
-
+        let records_exits = queue.rules().records_exits();
+        let has_entries_in_transit = queue.in_transit_count() > 0;
         let purged = queue.purge();
-        self.sweeps.add_entries(&mut self.tables, id, purged.rows);
+
+        // The entries in transit never arrive, so nothing can record them.
+        if records_exits && has_entries_in_transit {
+            self.histories
+                .begin(&mut self.tables, self.state.time, id)?;
+        }
+        if records_exits {
+            self.sweeps.add_purged(&mut self.tables, id, purged.rows);
+        } else {
+            self.sweeps.add_entries(&mut self.tables, id, purged.rows);
+        }
         self.sweeps.add_turns(&mut self.tables, id, purged.turns);
         self.sweeps.add_acked(&mut self.tables, id, purged.acked);
         Ok(Outcome::Purged(purged.entries))
+    }
+
+    /// Deletes one entry, unless it is leased.
+    pub(crate) fn delete_entry(
+        &mut self,
+        id: QueueId,
+        sequence: u64,
+        exit: Exit,
+    ) -> Result<Outcome, Fault> {
+        let Some(queue) = self.queues.touch(id) else {
+            return Ok(self.refuse_queue(id));
+        };
+        Ok(
+            match queue.cancel(&mut self.tables, sequence, false, exit)? {
+                Ok(was_there) => Outcome::Purged(was_there.into()),
+                Err(refusal) => Outcome::Refused(refusal),
+            },
+        )
     }
 }

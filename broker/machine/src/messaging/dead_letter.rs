@@ -9,6 +9,7 @@
 
 use millrace_model::log::command::{EventDeduplication, OutboxTarget};
 use millrace_model::log::outcome::Accepted;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::{
     DeduplicationKey, Fault, Feature, GroupId, KeyScope, QueueId, Receipt, Refusal, Stamp, Tables,
     limit,
@@ -175,7 +176,8 @@ impl Machine<dyn Tables> {
             return Ok(Ok(()));
         }
 
-        let cancelled = dead_letter_queue.cancel(&mut self.tables, sequence, false)?;
+        let cancelled =
+            dead_letter_queue.cancel(&mut self.tables, sequence, false, Exit::AckedLate)?;
         Ok(cancelled.map(drop))
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use millrace_model::log::command::{Concluded, EndTransaction};
 use millrace_model::log::outcome::Accepted;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::{
     Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp, Tables,
@@ -128,7 +129,7 @@ impl Machine<dyn Tables> {
         if self.format.has(Feature::CheckedTransactions) && queue.rules().transactions.is_none() {
             return Ok(not_found);
         }
-        let result = queue.cancel(&mut self.tables, sequence, true)?;
+        let result = queue.cancel(&mut self.tables, sequence, true, Exit::Deleted)?;
         Ok(result.and_then(|existed| if existed { Ok(()) } else { not_found }))
     }
 

@@ -1,5 +1,7 @@
 //! Keeps acked entries for `rewind_seconds`, and restores them on a rewind.
 
+use std::ops::Range;
+
 use millrace_model::base::row as codec;
 use millrace_model::log::command::{MoveChunk, MovedAcked, Rewind};
 use millrace_model::log::outcome::Rewound;
@@ -11,6 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::{Arrival, Entry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
+
+/// Acked entries with their sequences, and the `next` of a [`Rewound`].
+type Step = (Vec<(u64, AckedEntry)>, Option<(u64, u64)>);
 
 /// The count and cursors of a queue's acked entries.
 ///
@@ -212,20 +217,12 @@ impl Queue {
         rewind: &Rewind,
     ) -> Result<Rewound, Fault> {
         let until = rewind.until.unwrap_or(self.row.tail);
-        let from = rewind.from.max(self.row.acked.from);
-        let max = limit::REWIND_EXAMINED_MAX;
-        let rows = match self.row.acked.count {
-            0 => Vec::new(),
-            _ => self.scan_acked(tables, from, until.max(from), max)?,
-        };
-        let mut next = match rows.last() {
-            Some((last, _)) if rows.len() == max => Some((last + 1, until)),
-            _ => None,
-        };
+        let (rows, mut next) = self.rewind_step(tables, rewind.from..until)?;
+        let accepted = rewind.since..rewind.before.unwrap_or(Timestamp::MAX);
 
         let mut moved = 0;
         for (sequence, entry) in rows {
-            if entry.enqueued_at < rewind.since {
+            if !accepted.contains(&entry.enqueued_at) {
                 continue;
             }
             let intake = EnqueueReason::repair_at(self.rules.format, entry.payload.len);
@@ -253,6 +250,36 @@ impl Queue {
         // The first acked entry may have changed. The lowest bound makes the next tick look it up.
         self.row.acked.oldest = Timestamp(0);
         Ok(Rewound { moved, next })
+    }
+
+    /// Counts the entries that one step of a rewind would restore in a queue without limits.
+    pub(crate) fn count_rewindable(
+        &self,
+        tables: &dyn Tables,
+        accepted: &Range<Timestamp>,
+        from: u64,
+    ) -> Result<Rewound, Fault> {
+        let (rows, next) = self.rewind_step(tables, from..self.row.tail)?;
+        let selected = rows
+            .iter()
+            .filter(|(_, entry)| accepted.contains(&entry.enqueued_at));
+        let moved = selected.count() as u64;
+        Ok(Rewound { moved, next })
+    }
+
+    /// Reads the acked entries that one step examines, and the sequences that it leaves.
+    fn rewind_step(&self, tables: &dyn Tables, sequences: Range<u64>) -> Result<Step, Fault> {
+        let from = sequences.start.max(self.row.acked.from);
+        let max = limit::REWIND_EXAMINED_MAX;
+        let rows = match self.row.acked.count {
+            0 => Vec::new(),
+            _ => self.scan_acked(tables, from, sequences.end.max(from), max)?,
+        };
+        let next = match rows.last() {
+            Some((last, _)) if rows.len() == max => Some((last + 1, sequences.end)),
+            _ => None,
+        };
+        Ok((rows, next))
     }
 
     /// Checks the count of acked entries against their rows, and returns the violation, if any.

@@ -8,6 +8,7 @@ use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, QueueId, Tables, Timestamp};
 
 use super::{Arrival, Conditions, DeadEntry, Queue, QueueRow, Receivable, Rules, Settings};
+use crate::history::Exits;
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_tagged};
 
@@ -213,6 +214,19 @@ impl Queues {
             self.due.insert((due, id));
         }
         queue.listed_at = due;
+    }
+
+    /// Takes the exits of this batch, by queue.
+    pub(crate) fn take_exits(&mut self) -> Vec<(QueueId, Exits)> {
+        let mut exits = Vec::new();
+        for id in &self.touched {
+            if let Some(queue) = self.queues.get_mut(id)
+                && !queue.exits.is_empty()
+            {
+                exits.push((*id, queue.take_exits()));
+            }
+        }
+        exits
     }
 
     /// Ends a batch: writes the touched queues, and returns their receivable counts.

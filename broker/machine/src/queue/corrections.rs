@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::log::command::RestoreOrder;
-use millrace_model::messaging::totals::Exit;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::{EntryMetadata, Fault, Lane, Origin, Tables, Timestamp, limit};
 
 use super::unreceived::Unreceived;
@@ -144,7 +144,7 @@ impl Queue {
         self.refill_expiring(tables)?;
         tables.release(old.payload, 1);
         self.row.bytes = self.row.bytes - old.bytes() + entry.bytes();
-        self.row.totals.leave(Exit::Deleted);
+        self.note_exit(sequence, &old, Exit::Retracted);
         self.row.totals.enter(arrival.entrance, entry.bytes());
 
         // These caches rely on an entry never becoming new again.
@@ -238,7 +238,7 @@ impl Queue {
 
         // The message stays in the queue, so no total counts it.
         let totals = self.row.totals;
-        self.remove_entry(tables, sequence, &old, Exit::Deleted)?;
+        self.remove_entry(tables, sequence, &old, Exit::Unrecorded)?;
         self.row.totals = totals;
         self.row.was_rewound = true;
 

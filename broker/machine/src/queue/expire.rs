@@ -5,7 +5,7 @@
 //! the next entries that were never received. A *lane* holds the entries of one key or priority.
 
 use millrace_model::messaging::dead_letter::DeadLetterReason;
-use millrace_model::messaging::totals::Exit;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::{Fault, Refusal, Tables, Timestamp};
 
 use super::settle::{DeadEntry, Retry};
@@ -125,8 +125,8 @@ impl Queue {
         {
             let entry = self.read(tables, sequence)?;
             if self.rules.dead_letters_expired() {
-                self.remove_entry(tables, sequence, &entry, Exit::DeadLettered)?;
                 let cause = DeadLetterReason::Expired;
+                self.remove_entry(tables, sequence, &entry, Exit::DeadLettered(cause))?;
                 dead.extend(self.to_dead_letter(at, sequence, &entry, cause, None));
             } else {
                 self.drop_entry(tables, sequence, &entry, Exit::Expired)?;
@@ -237,6 +237,7 @@ impl Queue {
         tables: &mut dyn Tables,
         sequence: u64,
         with_lease: bool,
+        exit: Exit,
     ) -> Result<Result<bool, Refusal>, Fault> {
         let entry = match self.find(tables, sequence)? {
             Ok(Some(entry)) => entry,
@@ -246,7 +247,7 @@ impl Queue {
         if !with_lease && entry.lease.is_some() {
             return Ok(Err(Refusal::MessageLeased(sequence)));
         }
-        self.drop_entry(tables, sequence, &entry, Exit::Deleted)?;
+        self.drop_entry(tables, sequence, &entry, exit)?;
         Ok(Ok(true))
     }
 

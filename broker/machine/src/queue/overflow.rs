@@ -2,8 +2,9 @@
 //! entries from the buffer of a link.
 
 use millrace_model::messaging::dead_letter::DeadLetterReason;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::messaging::intake::EnqueueReason;
-use millrace_model::messaging::totals::{Entrance, Exit};
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, Feature, Tables, Timestamp, limit};
 
 use super::{Arrival, DeadEntry, Queue};
@@ -38,9 +39,10 @@ impl Queue {
     ) -> Result<DeadEntry, Fault> {
         let sequence = self.append(tables, at, arrival)?;
         let entry = self.read(tables, sequence)?;
-        self.remove_entry(tables, sequence, &entry, Exit::DeadLettered)?;
+        let cause = DeadLetterReason::Overflow;
+        self.remove_entry(tables, sequence, &entry, Exit::DeadLettered(cause))?;
 
-        let dead = self.to_dead_letter(at, sequence, &entry, DeadLetterReason::Overflow, None);
+        let dead = self.to_dead_letter(at, sequence, &entry, cause, None);
         Ok(DeadEntry {
             delay_ms: entry.due.map_or(0, |due| due.since(at)),
             ..dead.expect("a queue that overflows has a dead-letter queue")
@@ -129,7 +131,7 @@ impl Queue {
             if sequence > upto {
                 break;
             }
-            self.drop_first(tables, sequence, &entry, Exit::Deleted)?;
+            self.drop_first(tables, sequence, &entry, Exit::Unrecorded)?;
         }
         Ok(entries_before - self.row.entries)
     }

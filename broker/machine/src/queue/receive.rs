@@ -7,8 +7,10 @@
 use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
 use millrace_model::messaging::dead_letter::DeadLetterReason;
-use millrace_model::messaging::totals::Exit;
-use millrace_model::{Fault, Feature, Lane, PayloadRef, Receipt, Tables, Timestamp, limit};
+use millrace_model::messaging::exit::Exit;
+use millrace_model::{
+    Fault, Feature, Lane, PayloadRef, QueueId, Receipt, Tables, Timestamp, limit,
+};
 
 use super::entry::{Entry, LeaseTerm};
 use super::window::WINDOW_SCAN;
@@ -162,8 +164,9 @@ impl Queue {
 
         batch.skipped += 1;
         if entry.has_expired(at) && self.rules.dead_letters_expired() {
-            self.delete_row(tables, sequence, &entry, Exit::DeadLettered);
-            let dead = self.to_dead_letter(at, sequence, &entry, DeadLetterReason::Expired, None);
+            let cause = DeadLetterReason::Expired;
+            self.delete_row(tables, sequence, &entry, Exit::DeadLettered(cause));
+            let dead = self.to_dead_letter(at, sequence, &entry, cause, None);
             batch.dead.extend(dead);
         } else {
             self.delete_row(tables, sequence, &entry, Exit::Expired);
@@ -290,8 +293,9 @@ impl Queue {
         tables: &mut dyn Tables,
         sequence: u64,
         entry: &Entry,
+        target: QueueId,
     ) -> PayloadRef {
-        self.delete_row(tables, sequence, entry, Exit::Redriven);
+        self.delete_row(tables, sequence, entry, Exit::Redriven(target));
         entry.payload
     }
 

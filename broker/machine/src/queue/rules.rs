@@ -95,6 +95,7 @@ pub(crate) struct Rules {
     pub(crate) transactions: Option<Transactions>,
     /// How long acked entries are kept, counted from their acceptance.
     pub(crate) rewind_ms: u64,
+    pub(crate) has_history: bool,
     pub(crate) partition: Option<Box<Partition>>,
 }
 
@@ -113,6 +114,10 @@ impl Rules {
         self.is_held = conditions.recovery.is_held();
         self.sync = conditions.sync;
         self.first_transaction = conditions.recovery.first_transaction();
+    }
+
+    pub(crate) fn records_exits(&self) -> bool {
+        self.has_history && self.format.has(Feature::History)
     }
 
     pub(crate) fn is_fifo(&self) -> bool {
@@ -176,6 +181,7 @@ impl Rules {
             name: settings.name.clone(),
             transactions: config.transactions,
             rewind_ms: ms(config.rewind_seconds),
+            has_history: config.history,
             kind: config.kind,
             visibility_ms: ms(u64::from(config.visibility_seconds)),
             delay_ms: ms(config.delay_seconds),

@@ -3,7 +3,7 @@
 use millrace_model::log::command::{Settle, SettleVerb, Settlement};
 use millrace_model::log::outcome::Settled;
 use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
-use millrace_model::messaging::totals::Exit;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::messaging::transaction::OnSilence;
 use millrace_model::{
     EntryMetadata, Fault, Feature, PayloadRef, QueueId, Receipt, Refusal, Tables, Timestamp, limit,
@@ -129,7 +129,7 @@ impl Queue {
     ) -> Result<Option<DeadEntry>, Fault> {
         let sequence = item.receipt.sequence;
         match item.verb {
-            SettleVerb::Ack => self.ack(tables, sequence)?,
+            SettleVerb::Ack => self.ack(tables, sequence, Exit::Acked)?,
             SettleVerb::Extend { visibility_ms } if visibility_ms > 0 => {
                 self.extend(tables, sequence, at.plus_ms(visibility_ms));
             }
@@ -145,7 +145,7 @@ impl Queue {
                 let cause = DeadLetterReason::Rejected;
                 return self.remove_as_dead_letter(tables, at, sequence, &entry, cause, reason);
             }
-            SettleVerb::Reject => self.ack(tables, sequence)?,
+            SettleVerb::Reject => self.ack(tables, sequence, Exit::Rejected)?,
             SettleVerb::Return => self.undo_lease(tables, sequence)?,
             SettleVerb::Succeed | SettleVerb::Fail { .. } => unreachable!("the verb was resolved"),
         }
@@ -170,10 +170,10 @@ impl Queue {
         self.release(tables, entry.lane, sequence)
     }
 
-    fn ack(&mut self, tables: &mut dyn Tables, sequence: u64) -> Result<(), Fault> {
+    fn ack(&mut self, tables: &mut dyn Tables, sequence: u64, exit: Exit) -> Result<(), Fault> {
         let entry = self.leases.remove(sequence).expect(RECEIPT_CHECKED);
         self.keep_acked(tables, sequence, &entry);
-        self.delete_leased(tables, sequence, &entry, Exit::Acked)
+        self.delete_leased(tables, sequence, &entry, exit)
     }
 
     /// Deletes an entry whose lease ended.
@@ -295,7 +295,7 @@ impl Queue {
         cause: DeadLetterReason,
         reason: Option<&str>,
     ) -> Result<Option<DeadEntry>, Fault> {
-        self.delete_row(tables, sequence, entry, Exit::DeadLettered);
+        self.delete_row(tables, sequence, entry, Exit::DeadLettered(cause));
         self.release(tables, entry.lane, sequence)?;
         Ok(self.to_dead_letter(at, sequence, entry, cause, reason.map(str::to_owned)))
     }

@@ -1,7 +1,7 @@
 //! Handles late acks and extends, whose receipts name a lease that has ended.
 
 use millrace_model::log::command::{SettleVerb, Settlement};
-use millrace_model::messaging::totals::Exit;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::{Fault, Feature, Tables, Timestamp};
 
 use super::Queue;

@@ -16,6 +16,7 @@ use millrace_model::log::command::{
 use millrace_model::log::delivered::{Difference, RecordedDelivery};
 use millrace_model::log::query::DeliveryRecordQuery;
 use millrace_model::messaging::decision::RecordedStatus;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::rollout::redo::{RedoCounts, RedoTask};
 use millrace_model::{
     Decisions, Fault, Feature, Origin, Outcome, PayloadRef, QueueId, Refusal, SubscriptionId,
@@ -442,7 +443,7 @@ impl Machine<dyn Tables> {
     ) -> Result<(), Fault> {
         for (id, sequence) in messages {
             let queue = self.queues.touch(id).expect("the queue is local");
-            let result = queue.cancel(&mut self.tables, sequence, false)?;
+            let result = queue.cancel(&mut self.tables, sequence, false, Exit::Retracted)?;
             assert_eq!(result, Ok(true), "entry {sequence} of queue {id} waits");
         }
         Ok(())

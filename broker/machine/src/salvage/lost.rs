@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use millrace_model::messaging::exit::Exit;
 use millrace_model::{Fault, PayloadRef, QueueId, Tables};
 
 use super::Discrepancy;
@@ -49,7 +50,8 @@ impl Machine<dyn Tables> {
             let mut count = 0;
             for sequence in sequences {
                 let even_if_leased = true;
-                let deletion = queue.cancel(&mut self.tables, sequence, even_if_leased)?;
+                let deletion =
+                    queue.cancel(&mut self.tables, sequence, even_if_leased, Exit::Deleted)?;
                 // An entry that is gone, or whose deletion is refused, is not reported.
                 if deletion == Ok(true) {
                     count += 1;

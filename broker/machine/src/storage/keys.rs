@@ -6,10 +6,14 @@ mod kinds;
 pub(crate) use kinds::*;
 
 use millrace_model::base::id::KeyId;
+use millrace_model::messaging::exit::ExitPosition;
 use millrace_model::tables::{SEQUENCE_KEY_BYTES, SEQUENCES};
 use millrace_model::{Lane, Name, QueueId, Revision, SubscriptionId, Timestamp, TopicId};
 
 pub(crate) const STATE: &[u8] = &[GROUP_STATE];
+
+/// The time at which the histories of the group began, unless they are as old as the group.
+pub(crate) const HISTORY_START: &[u8] = &[HISTORY_HEAD];
 
 /// The list of incomplete component uploads.
 pub(crate) const UPLOADS: &[u8] = &[COMPONENT];
@@ -112,6 +116,10 @@ fn id_and_two_numbers(tag: u8, queue: QueueId, number: u64, sequence: u64) -> [u
     key[..13].copy_from_slice(&id_and_number(tag, queue.0, number));
     key[13..].copy_from_slice(&sequence.to_be_bytes());
     key
+}
+
+pub(crate) fn exits(queue: QueueId, last: ExitPosition) -> [u8; 21] {
+    id_and_two_numbers(EXITS, queue, last.at.0, last.number)
 }
 
 pub(crate) fn waiting(queue: QueueId, lane: Lane, sequence: u64) -> [u8; 21] {

@@ -188,8 +188,9 @@ impl EventRow {
         self.later.extend(decided);
     }
 
-    /// Replaces all decisions about some events, sorted by position. Each keeps the revision that
-    /// accepted it, by which events are searched and their sides are known.
+    /// Replaces all decisions about some events, sorted by position. A position can repeat, for
+    /// the later parts of its record. Each event keeps the revision that accepted it, by which
+    /// events are searched and their sides are known.
     pub(super) fn replace_records(&mut self, records: Vec<(u32, Decisions)>) {
         self.later.retain(|(position, _)| {
             records
@@ -210,6 +211,9 @@ impl EventRow {
                 },
                 None => old,
             });
+            while let Some(part) = records.next_if(|(at, _)| *at == position) {
+                self.later.push(part);
+            }
         }
     }
 

@@ -22,7 +22,8 @@ use millrace_model::log::command::{
 use millrace_model::log::outcome::Accepted;
 use millrace_model::log::query::ParkedEvent;
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
-use millrace_model::messaging::totals::{Entrance, Exit, QueueTotals};
+use millrace_model::messaging::exit::Exit;
+use millrace_model::messaging::totals::{Entrance, QueueTotals};
 use millrace_model::{
     Command, EntryMetadata, FormatVersion, GroupId, KeyScope, Origin, Outcome, PayloadRef, QueueId,
     Refusal, Revision, Stamp, SubscriptionId, Timestamp, TopicId,

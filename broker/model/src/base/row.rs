@@ -36,6 +36,24 @@ pub fn decode<T: DeserializeOwned>(what: &str, row: &[u8]) -> Result<T, Fault> {
     }
 }
 
+/// Appends one item to a row that consists of several. Inverse of [`take`]. Items cannot gain
+/// fields.
+pub fn append<T: Serialize>(row: &mut Vec<u8>, item: &T) {
+    *row = postcard::to_extend(item, std::mem::take(row))
+        .expect("rows have a binary form, and memory takes every write");
+}
+
+/// Reads the next item of a row that holds `what`, and advances `row` past it.
+///
+/// # Errors
+/// A [`Fault`] if [`append`] did not produce the item.
+pub fn take<T: DeserializeOwned>(what: &str, row: &mut &[u8]) -> Result<T, Fault> {
+    let (item, rest) = postcard::take_from_bytes(row)
+        .map_err(|error| Fault::new(&format!("decode the row of {what}"), error))?;
+    *row = rest;
+    Ok(item)
+}
+
 /// The JSON form of a row. Inverse of [`decode_json`].
 #[must_use]
 pub fn encode_json<T: Serialize>(value: &T) -> Vec<u8> {

@@ -210,6 +210,9 @@ pub enum Feature {
     /// A plugin version records the version that its component declares, and nodes can be asked for
     /// the log of all versions of a plugin.
     DeclaredVersions,
+    /// Groups record the exits of messages. A resend is on the record of its events, and a rewind
+    /// has an end.
+    History,
 }
 
 impl Feature {
@@ -228,7 +231,8 @@ impl Feature {
             | Self::TermStarts
             | Self::TopicRelief
             | Self::UntriedReceives
-            | Self::DeclaredVersions => FormatVersion(7),
+            | Self::DeclaredVersions
+            | Self::History => FormatVersion(7),
             // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health

@@ -129,6 +129,10 @@ pub struct QueueConfig {
         skip_serializing_if = "is_zero"
     )]
     pub rewind_seconds: u64,
+    /// Whether the broker records how and when each message leaves the queue. Default: true.
+    #[serde(skip_serializing_if = "is_set")]
+    #[schema(required = false)]
+    pub history: bool,
     /// Makes this a transaction queue, in which transactions wait for a commit or rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transactions: Option<Transactions>,
@@ -185,6 +189,11 @@ fn is_zero(seconds: &u64) -> bool {
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
+fn is_set(flag: &bool) -> bool {
+    *flag
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
 fn is_refused(overflow: &Overflow) -> bool {
     *overflow == Overflow::Refuse
 }
@@ -221,6 +230,7 @@ impl Default for QueueConfig {
             dead_letter: None,
             dead_letter_sources: None,
             rewind_seconds: 0,
+            history: true,
             transactions: None,
             push: None,
             partitions: None,

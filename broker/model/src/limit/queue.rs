@@ -15,3 +15,12 @@ pub const LATE_ACK_MS: u64 = 12 * 3_600 * 1_000;
 
 /// Most partitions of a queue.
 pub const PARTITIONS_MAX: u32 = 32;
+
+/// How long a queue's history keeps an exit, in milliseconds.
+pub const HISTORY_MS: u64 = 7 * 86_400_000;
+
+/// Most bytes of the histories of all queues in one group.
+pub const HISTORY_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
+/// Most exits that one read of a history returns.
+pub const HISTORY_READ_EXITS_MAX: u32 = 8_192;

@@ -68,3 +68,9 @@ pub const REDO_ARRIVALS_MAX: u64 = 50_000;
 
 /// Most queues for which a change, or one audit record, stores the counts of redos.
 pub const REDONE_QUEUES_MAX: usize = 1_000;
+
+/// Most acks in the period that a resend selects by their time. Its first step reads them all.
+pub const RESEND_ACKS_MAX: u64 = 10_000_000;
+
+/// Most resends that the record of an event keeps for each subscription.
+pub const RESENDS_KEPT_MAX: usize = 16;

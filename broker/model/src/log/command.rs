@@ -39,7 +39,7 @@ pub use catalog::CatalogCommand;
 pub use change::{ChangeAction, Clearance, MemberWrite, OpenChange, UpdateChange};
 pub use close::{Close, CloseIf};
 pub use conclude::{Concluded, EndTransaction};
-pub use correct::{CorrectEvents, EventCorrection, RedoNote, RestoreOrder, Withhold};
+pub use correct::{CorrectEvents, EventCorrection, RedoNote, RestoreOrder, Retract, Withhold};
 pub use cursor::{Advance, Migrate, Replay, SetState, StageState};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
@@ -172,6 +172,11 @@ pub enum Command {
     },
     /// Needs [`crate::Feature::UntriedReceives`].
     ReceiveUntried(ReceiveUntried),
+    /// Needs [`crate::Feature::History`].
+    Retract(Retract),
+    /// Drops a part of the queues' histories, because most members' disks are nearly full. Needs
+    /// [`crate::Feature::History`].
+    DropHistory,
 }
 
 json_text::texts!(CatalogCommand, Adopt);

@@ -14,8 +14,9 @@ use crate::catalog::Catalog;
 use crate::config::queue::QueueCounters;
 use crate::jobs::cursor::Cursor;
 use crate::jobs::redrive::RedriveTask;
-use crate::log::outcome::{Accepted, Lease};
+use crate::log::outcome::{Accepted, Lease, Rewound};
 use crate::messaging::decision::{Decisions, EventOutputs};
+use crate::messaging::exit::{ExitFilter, ExitPage, ExitPosition};
 use crate::messaging::intake::FreeCapacity;
 use crate::messaging::partition::Handover;
 use crate::messaging::receipt::Receipt;
@@ -210,6 +211,28 @@ pub enum Query {
         /// The maximum number of events.
         limit: u32,
     },
+    /// The exits that this group has recorded for a queue, also after the queue has left it. Needs
+    /// [`crate::Feature::History`].
+    Exits {
+        /// The queue or partition.
+        queue: QueueId,
+        /// The first to examine.
+        from: ExitPosition,
+        /// Which exits.
+        filter: ExitFilter,
+        /// The maximum number of exits.
+        limit: u32,
+    },
+    /// What one step of a rewind would restore if its queue had no limits. Needs
+    /// [`crate::Feature::History`].
+    Rewindable {
+        /// The queue or partition.
+        queue: QueueId,
+        /// The times at which the entries were accepted.
+        accepted: std::ops::Range<Timestamp>,
+        /// The first sequence to examine.
+        from: u64,
+    },
 }
 
 /// All that a topic has recorded of an event.
@@ -346,6 +369,10 @@ pub enum QueryResponse {
     /// The sequence of each event, and its delay in milliseconds. Events from before format 7 are
     /// missing.
     Delays(Vec<(u64, Option<u64>)>),
+    /// Exits of a queue.
+    Exits(ExitPage),
+    /// The count of one step of a rewind.
+    Rewindable(Rewound),
 }
 
 /// The deliveries that a subscription made of a range of retained events.

@@ -47,8 +47,8 @@ pub struct Edited {
     /// format 1.
     #[serde(skip)]
     pub details: Option<Vec<Detail>>,
-    /// Set in a record that a redo has rewritten, unless the publish made the whole decision. Needs
-    /// `details`, and [`Feature::Repairs`](crate::Feature).
+    /// Set by a resend, and by a redo unless the publish made the whole decision. Needs `details`,
+    /// and [`Feature::Repairs`](crate::Feature).
     #[serde(skip)]
     pub provenance: Option<Box<Provenance>>,
 }
@@ -71,7 +71,21 @@ pub struct Provenance {
     /// When it was made.
     pub decided: Decided,
     /// The queues that redos have corrected since, while they left others, with their revisions.
+    /// A resend counts as such a redo if its messages differ.
     pub corrected: Vec<(QueueId, Revision)>,
+    /// The last [`limit::RESENDS_KEPT_MAX`] resends of its messages, oldest first.
+    pub resends: Vec<Resent>,
+}
+
+/// A resend of the messages that one subscription has made of an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resent {
+    /// The id of the run, which sends no event twice.
+    pub run: u64,
+    /// The queue.
+    pub queue: QueueId,
+    /// When the messages were sent.
+    pub at: Timestamp,
 }
 
 /// The data that a topic records of a delivery besides its position and form.
@@ -93,7 +107,7 @@ pub enum RecordedStatus {
     /// It belongs to that decision.
     #[default]
     Current,
-    /// It was made before the event was replayed.
+    /// It was made before the event was replayed or resent.
     Replayed,
     /// A redo found it wrong, and could not retract it.
     Superseded,
@@ -411,6 +425,7 @@ mod tests {
             provenance: Some(Box::new(Provenance {
                 decided: Decided::InRedo(Revision(5)),
                 corrected: vec![(QueueId(6), Revision(8))],
+                resends: Vec::new(),
             })),
             ..detailed
         });
@@ -418,7 +433,7 @@ mod tests {
             (None, &[0][..]),
             (Some(edited(None)), &[1, 9, 1, 7]),
             (detailed, &[2, 9, 1, 7, 1, 0, 0, 0, 0]),
-            (rewritten, &[3, 9, 1, 7, 1, 0, 0, 0, 0, 2, 5, 1, 6, 8]),
+            (rewritten, &[3, 9, 1, 7, 1, 0, 0, 0, 0, 2, 5, 1, 6, 8, 0]),
         ] {
             let (decision, bytes) = (decision(edited), [&[1, 0, 1, 0, 3], bytes, &[0]].concat());
             assert_eq!(postcard::to_stdvec(&decision).as_ref(), Ok(&bytes));

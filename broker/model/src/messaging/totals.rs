@@ -3,6 +3,8 @@
 //! The totals are rows of the state machine, so they are the same on every replica, and survive
 //! restarts and moves. They never decrease.
 
+use crate::messaging::exit::Exit;
+
 /// Declares a struct of numbers that converts to and from an array.
 macro_rules! numbers {
     ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $field:ident,)* }) => {
@@ -66,23 +68,6 @@ pub enum Entrance {
     DeadLetter,
 }
 
-/// The way in which an entry left its queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
-    /// A consumer acked it, or rejected it where there is no dead-letter queue.
-    Acked,
-    /// It was too old.
-    Expired,
-    /// It became a dead letter.
-    DeadLettered,
-    /// It was deleted individually, or its transaction ended.
-    Deleted,
-    /// It was the oldest entry of a full queue, and was dropped for a new one.
-    Dropped,
-    /// It was redriven into another queue.
-    Redriven,
-}
-
 numbers! {
     /// The totals of a queue.
     ///
@@ -116,7 +101,7 @@ numbers! {
         acks,
         /// Such requests with several receipts.
         batch_acks,
-        /// Entries that left by [`Exit::Acked`].
+        /// Entries that left by [`Exit::Acked`] or [`Exit::Rejected`].
         acked,
         /// Entries that left by [`Exit::Expired`].
         expired,
@@ -124,7 +109,7 @@ numbers! {
         purged,
         /// Entries that left by [`Exit::DeadLettered`].
         dead_lettered,
-        /// Entries that left by [`Exit::Deleted`].
+        /// Entries that were removed individually, as by [`Exit::Deleted`].
         deleted,
         /// Entries that left by [`Exit::Dropped`].
         dropped,
@@ -153,12 +138,14 @@ impl QueueTotals {
     /// Counts a removed entry.
     pub fn leave(&mut self, how: Exit) {
         let count = match how {
-            Exit::Acked => &mut self.acked,
+            Exit::Acked | Exit::Rejected => &mut self.acked,
             Exit::Expired => &mut self.expired,
-            Exit::DeadLettered => &mut self.dead_lettered,
-            Exit::Deleted => &mut self.deleted,
+            Exit::DeadLettered(_) => &mut self.dead_lettered,
+            Exit::Deleted | Exit::Retracted | Exit::AckedLate | Exit::Unrecorded => {
+                &mut self.deleted
+            }
             Exit::Dropped => &mut self.dropped,
-            Exit::Redriven => &mut self.moved_on,
+            Exit::Redriven(_) => &mut self.moved_on,
         };
         *count += 1;
     }

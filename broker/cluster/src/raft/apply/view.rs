@@ -55,6 +55,8 @@ pub(crate) struct View {
     pub(crate) dropped: AtomicU64,
     /// Bytes of events that topics retain.
     pub(crate) kept_bytes: AtomicU64,
+    /// Bytes of the histories of queues.
+    pub(crate) history_bytes: AtomicU64,
     /// The applied entries that have accepted or leased events.
     pub(crate) traffic: AtomicU64,
     /// Snapshots built here.
@@ -117,6 +119,7 @@ impl View {
             carried: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
             kept_bytes: AtomicU64::new(0),
+            history_bytes: AtomicU64::new(0),
             traffic: AtomicU64::new(0),
             built: Timed::default(),
             installed: Timed::default(),

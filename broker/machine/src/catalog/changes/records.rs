@@ -118,8 +118,12 @@ impl CatalogEdit<'_> {
                 change: note.change,
                 queues: note.queues,
             };
-            let action = "subscription:redrive".to_owned();
-            self.append_audit_record_with(note.actor, action, resource, Some(counts))?;
+            let action = if note.is_resend {
+                "queue:resend"
+            } else {
+                "subscription:redrive"
+            };
+            self.append_audit_record_with(note.actor, action.to_owned(), resource, Some(counts))?;
         }
         Ok(())
     }

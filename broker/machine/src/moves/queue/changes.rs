@@ -26,6 +26,8 @@ impl Machine<dyn Tables> {
             return Ok(());
         };
         queue.freeze(&mut self.tables)?;
+        self.histories
+            .record(&mut self.tables, self.state.time, id, queue.take_exits())?;
         if !self.format.has(Feature::CompleteMoves) {
             self.redrives.remove(&mut self.tables, id);
         }

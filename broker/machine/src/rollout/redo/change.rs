@@ -49,8 +49,8 @@ impl Machine<dyn Tables> {
         for event in &command.events {
             let own_payloads = take_payloads(&mut payloads, event.payloads)?;
             match self.correct_event(command, event, own_payloads)? {
-                Ok((record, payload)) => {
-                    records.push((event.sequence, record));
+                Ok((parts, payload)) => {
+                    records.extend(parts.into_iter().map(|part| (event.sequence, part)));
                     results.push(CorrectionResult::Done);
                     last_payload = Some(payload);
                 }
@@ -91,13 +91,14 @@ impl Machine<dyn Tables> {
         })
     }
 
-    /// Corrects one event and returns its new record and its payload, or changes nothing.
+    /// Corrects one event and returns the parts of its new record and its payload, or changes
+    /// nothing.
     fn correct_event(
         &mut self,
         command: &CorrectEvents,
         event: &EventCorrection,
         own_payloads: &[PayloadRef],
-    ) -> Result<Result<(Decisions, PayloadRef), CorrectionResult>, Fault> {
+    ) -> Result<Result<(Vec<Decisions>, PayloadRef), CorrectionResult>, Fault> {
         let stored = match self.check_correction(command, event)? {
             Ok(stored) => stored,
             Err(result) => return Ok(Err(result)),
@@ -155,13 +156,11 @@ impl Machine<dyn Tables> {
 
         let split = SplitPlan::new(plan, intake, None, Some(origin));
         let sent = self.retain_and_execute(plan, &split, &payloads)?;
-        let mut record = event.record.clone();
-        for (index, entry) in record_indexes.into_iter().zip(sent.entries(plan)) {
-            if let Some(recorded) = record.entries.get_mut(index) {
-                *recorded = entry;
-            }
-        }
-        Ok(Ok((record, stored.payload)))
+        let sent_entries = record_indexes.into_iter().zip(sent.entries(plan));
+        Ok(Ok((
+            new_record(command, event, sent_entries),
+            stored.payload,
+        )))
     }
 
     /// Returns the event, if its record and its wrong messages in this group are as expected.
@@ -276,6 +275,28 @@ impl Machine<dyn Tables> {
         self.outboxes.push(&mut self.tables, group, &outgoing);
         Ok(())
     }
+}
+
+/// Returns the parts of an event's new record, with each sent message at its index.
+fn new_record(
+    command: &CorrectEvents,
+    event: &EventCorrection,
+    sent: impl Iterator<Item = (usize, (QueueId, u64))>,
+) -> Vec<Decisions> {
+    let mut parts = vec![event.record.clone()];
+    for (sequence, part) in &command.later {
+        if *sequence == event.sequence {
+            parts.push(part.clone());
+        }
+    }
+
+    let mut recorded = Vec::from_iter(parts.iter_mut().flat_map(|part| &mut part.entries));
+    for (index, entry) in sent {
+        if let Some(recorded) = recorded.get_mut(index) {
+            **recorded = entry;
+        }
+    }
+    parts
 }
 
 fn replacement(delivery: &Delivery, replaces: u64) -> OutboxTarget {

@@ -36,6 +36,11 @@ macro_rules! row_kinds {
                 AWAITED = b'g', NoPayload;
                 /// `queue`: the progress of a queue that is moving here.
                 INCOMING = b'm', NoPayload;
+                /// `queue`: the counts and the last page of its history. The tag alone is the key
+                /// of the time at which the group's histories began.
+                HISTORY_HEAD = 0x7f, NoPayload;
+                /// `queue time number`: a full page of its history, by its last exit.
+                EXITS = b'~', NoPayload;
                 /// `subscription`: an import of its plugin's state. A move of the topic ends it.
                 STATE_IMPORT = b'`', NoPayload;
                 /// `topic`: a topic that moves, or has left (JSON).

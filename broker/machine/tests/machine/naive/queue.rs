@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use millrace_model::config::queue::Overflow;
 use millrace_model::log::query::{EntryState, PeekedEntry};
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
-use millrace_model::messaging::totals::{Entrance, Exit, QueueTotals};
+use millrace_model::messaging::exit::Exit;
+use millrace_model::messaging::totals::{Entrance, QueueTotals};
 use millrace_model::{
     EntryMetadata, Feature, FormatVersion, Lane, Origin, PayloadRef, QueueConfig, QueueId,
     QueueKind, Refusal, Stamp, Timestamp, limit,

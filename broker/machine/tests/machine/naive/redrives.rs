@@ -4,7 +4,8 @@ use millrace_machine::{Machine, MemoryTables};
 use millrace_model::jobs::job::JobState;
 use millrace_model::jobs::redrive::{RedriveCursor, RedriveProgress, RedriveTask};
 use millrace_model::log::command::{OutboxTarget, Redrive, RedriveStep, StartRedrive, StopRedrive};
-use millrace_model::messaging::totals::{Entrance, Exit};
+use millrace_model::messaging::exit::Exit;
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
     Feature, Outcome, Query, QueryResponse, QueueId, QueueKind, Refusal, Revision, Timestamp, limit,
 };

@@ -4,7 +4,8 @@ use millrace_model::config::queue::Overflow;
 use millrace_model::log::command::{Receive, Rewind, Settle, SettleVerb, Settlement};
 use millrace_model::log::outcome::{Lease, Rewound, Settled};
 use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
-use millrace_model::messaging::totals::{Entrance, Exit};
+use millrace_model::messaging::exit::Exit;
+use millrace_model::messaging::totals::Entrance;
 use millrace_model::messaging::transaction::OnSilence;
 use millrace_model::{Feature, Outcome, QueueId, QueueKind, Receipt, Refusal, Timestamp, limit};
 

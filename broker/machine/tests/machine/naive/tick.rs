@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_machine::{Machine, MemoryTables};
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::log::query::{ParkedEvent, PeekedEntry};
-use millrace_model::messaging::totals::Exit;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::observe::metric::{QueueState, QueueStats};
 use millrace_model::{Outcome, Query, QueryResponse, QueueId, SubscriptionId, Timestamp};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use millrace_model::log::command::{Concluded, Delivery, EndTransaction};
 use millrace_model::log::outcome::Accepted;
-use millrace_model::messaging::totals::Exit;
+use millrace_model::messaging::exit::Exit;
 use millrace_model::{Feature, KeyScope, Outcome, PayloadRef, Refusal, Stamp};
 
 use super::deduplication::KeyOwner;

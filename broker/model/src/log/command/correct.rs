@@ -29,6 +29,11 @@ pub struct CorrectEvents {
     /// acceptance, and these FIFO queues are put in order at the end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub orders: Option<Vec<RestoreOrder>>,
+    /// The further parts of the new records, each with the sequence of its event. A resend keeps
+    /// the parts that cursors and redrives have added. Needs `orders`, and
+    /// [`Feature::History`](crate::Feature).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub later: Vec<(u64, Decisions)>,
 }
 
 /// Puts the corrections that were just appended to a FIFO queue before the later messages of their
@@ -61,7 +66,7 @@ pub struct EventCorrection {
     /// The missing messages. Payload 0 is the retained event.
     #[serde(with = "encoding::list")]
     pub deliveries: Vec<Delivery>,
-    /// For each delivery, the entry of `record` that gets its sequence.
+    /// For each delivery, the entry that gets its sequence, counted over all parts of the record.
     pub entries: Vec<usize>,
     /// The wrong messages in this group. All must still be waiting.
     pub retracted: Vec<(QueueId, u64)>,
@@ -73,6 +78,15 @@ pub struct EventCorrection {
     /// and the sequence of that message. Needs [`Feature::Repairs`](crate::Feature).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub in_place: Vec<(usize, u64)>,
+}
+
+/// Deletes a wrong message unless it is leased, for a redo in another group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retract {
+    /// The queue or partition.
+    pub queue: QueueId,
+    /// The entry.
+    pub sequence: u64,
 }
 
 /// Keeps consumers from a queue for a moment, while a redo in another group replaces its messages.
@@ -97,6 +111,9 @@ pub struct RedoNote {
     pub audited: Option<String>,
     /// The counts, with the names that the account uses.
     pub queues: Vec<QueueCounts>,
+    /// Whether it is a step of a resend. Needs [`Feature::History`](crate::Feature).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_resend: bool,
 }
 
 #[cfg(test)]
@@ -120,6 +137,7 @@ mod tests {
             elsewhere: RemoteTargets::default(),
             events: vec![event.clone(), event],
             orders,
+            later: Vec::new(),
         }
     }
 

@@ -4,8 +4,8 @@ use super::Confirm;
 use super::{
     Advance, Close, Command, CorrectEvents, Deliver, Delivered, Discard, EndTransaction, Import,
     Migrate, Publish, Purge, Receive, ReceiveAfter, ReceiveUntried, Redo, Redrive, RedriveParked,
-    RedriveSelected, RedriveStep, Replay, RetryNow, Rewind, Send, SetState, Settle, StageState,
-    StartRedo, StartRedrive, StopRedo, StopRedrive, SyncTime, TakeOver, Withhold,
+    RedriveSelected, RedriveStep, Replay, Retract, RetryNow, Rewind, Send, SetState, Settle,
+    StageState, StartRedo, StartRedrive, StopRedo, StopRedrive, SyncTime, TakeOver, Withhold,
 };
 use crate::Timestamp;
 use crate::base::refusal::Refusal;
@@ -56,6 +56,7 @@ paired! {
     ReceiveUntried => Received(Vec<Lease>),
     Settle => Settled(Settled),
     Purge => Purged(u64),
+    Retract => Purged(u64),
     Close => Closed(Option<Timestamp>),
     Withhold => Closed(Option<Timestamp>),
     Redrive => Redriven(u64),

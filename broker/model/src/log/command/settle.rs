@@ -174,6 +174,9 @@ pub struct Rewind {
     pub from: u64,
     /// Only entries before this sequence; `None` for the queue's next sequence.
     pub until: Option<u64>,
+    /// Only entries that were accepted before this time. Needs [`Feature::History`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before: Option<Timestamp>,
 }
 
 /// Ends the delays of entries that have been received before. Needs [`Feature::Pressure`].

@@ -182,7 +182,7 @@ static BUILT_IN: [BuiltInNote; 24] = [
         stored: "A plugin failed on events, or the subscription is paused: `millrace parked list` \
                  has the reasons. They wait until they are redriven.",
         template: "Events are parked because a plugin failed or the subscription is paused. They \
-                   stay parked until they are redriven. {} shows the reasons.",
+                   stay parked until they are retried. {} shows the reasons.",
         command: Command::OnObject("parked list"),
     },
     BuiltInNote {
