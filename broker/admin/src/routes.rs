@@ -14,6 +14,7 @@ use millrace_model::rollout::backtest::Backtest;
 use millrace_model::rollout::change::{ChangeRedo, ChangeRedoStep};
 use millrace_model::rollout::deployment::{Candidate, Deploy, Permissions};
 use millrace_model::rollout::impact::ChangeImpact;
+use millrace_model::rollout::resend::{ResendRequest, ResendStep};
 use millrace_model::rollout::trial::Trial;
 use millrace_model::{SubscriptionConfig, for_each_named};
 
@@ -44,6 +45,7 @@ use crate::api::observe::dead_letters::{
     self, LetterCounts, LetterRedrive, LetterSearch, LettersProcessed,
 };
 use crate::api::observe::events::{self, EventView};
+use crate::api::observe::exits::{self, ExitsPage};
 use crate::api::observe::health::{self, Health};
 use crate::api::observe::history::{self, Diagnosis, HistoryView, SeriesList};
 use crate::api::observe::live::{self, LiveView};
@@ -59,6 +61,7 @@ use crate::api::rollout::change::{self, ChangeReason};
 use crate::api::rollout::deployment::{self, DeploymentView, ReasonBody};
 use crate::api::rollout::preview::{self, PreviewView};
 use crate::api::rollout::redo::{self, ConsumedView, RedoBody, RedoView};
+use crate::api::rollout::resend;
 use crate::api::rollout::trial::{self, TrialAnswer};
 use crate::api::rollout::version::{self, VersionsView};
 use crate::openapi;
@@ -105,6 +108,8 @@ fn table() -> Vec<Route> {
         post("/v1/queues/{queue}/dead-letters/count", "count_dead_letters", dead_letters::count).takes::<LetterSearch>(false).returns::<LetterCounts>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/dead-letters/redrive", "redrive_dead_letters", dead_letters::redrive).takes::<LetterRedrive>(false).returns::<LettersProcessed>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/dead-letters/purge", "purge_dead_letters", dead_letters::purge).takes::<LetterSearch>(false).returns::<LettersProcessed>(200).errors(WRITE_ERRORS),
+        get("/v1/queues/{queue}/history", "list_exits", exits::list).query(exits::LIST).returns::<ExitsPage>(200).errors(CHANGE),
+        post("/v1/queues/{queue}/resend", "resend", resend::step).takes::<ResendRequest>(true).returns::<ResendStep>(200).errors(CHANGE),
         get("/v1/queues/{queue}/attempts", "list_push_attempts", push_attempts::list).returns::<PushAttempts>(200).errors(READ_ERRORS),
         get("/v1/queues/{queue}/diagnosis", "diagnose", history::diagnose).returns::<Diagnosis>(200).errors(READ_ERRORS),
 

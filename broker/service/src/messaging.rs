@@ -10,6 +10,7 @@ pub(crate) mod attempt;
 pub(crate) mod cross_group;
 pub(crate) mod dead_letters;
 pub(crate) mod event;
+pub(crate) mod exits;
 pub(crate) mod import;
 pub(crate) mod link;
 pub(crate) mod metrics;

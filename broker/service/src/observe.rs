@@ -13,6 +13,7 @@ pub(crate) mod push_attempts;
 pub(crate) mod ranking;
 pub(crate) mod reports;
 mod survey;
+mod timeline;
 pub(crate) mod webhook_refusals;
 
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! | `rehearse` | runs stored events through a routing, and delivers nothing |
 //! | `judge` | gives the verdicts of plans, guards and rollbacks |
 //! | `changes` | opens, promotes and rolls back changes, and deployments of one subscription |
-//! | `repair` | redoes the events that a mistake has routed |
+//! | `repair` | redoes the events that a mistake has routed, and resends events to a queue |
 //! | `released` | remains only for released commands |
 
 pub(crate) mod changes;
@@ -41,7 +41,7 @@ pub struct RolloutState {
     /// Schedules the pages of all backtests fairly.
     backtest_turns: Background,
     rehearsals: Slots,
-    paused_redos: repair::PausedRedos,
+    paused: repair::PausedRepairs,
 }
 
 impl RolloutState {
@@ -62,7 +62,7 @@ impl RolloutState {
             backtest_turns: Background::default(),
             watch: Arc::clone(watch),
             rehearsals: Slots::default(),
-            paused_redos: repair::PausedRedos::default(),
+            paused: repair::PausedRepairs::default(),
         })
     }
 }

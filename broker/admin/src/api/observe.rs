@@ -3,6 +3,7 @@
 pub(crate) mod alarm;
 pub(crate) mod dead_letters;
 pub(crate) mod events;
+pub(crate) mod exits;
 pub(crate) mod explained;
 pub(crate) mod health;
 pub(crate) mod history;

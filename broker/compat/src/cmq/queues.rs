@@ -100,7 +100,9 @@ pub(super) async fn rewind(call: &Call) -> Result<Output, Fault> {
     let to = RewindTo::Time(Timestamp(since.saturating_mul(1_000)));
     let name = queue.name.as_str();
     let messaging = call.messaging();
-    messaging.rewind(call.principal, name, to, None).await?;
+    messaging
+        .rewind(call.principal, name, to.into(), None)
+        .await?;
     Ok(Output::empty())
 }
 

@@ -330,7 +330,7 @@ pub const CODES: &[Code] = &[
     code(429, "overloaded", "The broker is overloaded.")
         .fix("Retry after `Retry-After`. If the error persists, add nodes or groups, or send larger batches."),
     code(429, "parked_full", "The parked list of a subscription is full.")
-        .fix("Redrive the parked events with `millrace parked redrive TOPIC/SUBSCRIPTION`, or drop them with `millrace parked discard TOPIC/SUBSCRIPTION --all`."),
+        .fix("Retry the parked events with `millrace retry TOPIC/SUBSCRIPTION`, or drop them with `millrace parked discard TOPIC/SUBSCRIPTION --all`."),
     code(429, "plugin_overloaded", "The plugin of a subscription uses more instructions than `fuel_per_second` allows.")
         .fix("Publish more slowly, raise `fuel_per_second` of the subscription, or make the plugin cheaper."),
     code(429, "queue_full", "The queue has reached its `max_entries` or `max_bytes` limit.")

@@ -77,6 +77,9 @@ impl Stored for Queue {
                 "`ignore_unknown_parameters`",
             )?;
         }
+        if !config.history {
+            check_feature(catalog, Feature::History, "`history: false`")?;
+        }
         if let Some(setting) = config.pressure_setting() {
             check_feature(catalog, Feature::Pressure, setting)?;
         }

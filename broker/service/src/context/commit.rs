@@ -146,6 +146,8 @@ query_results! {
     Decisions => Option<Vec<Decisions>>,
     Delays => Vec<(u64, Option<u64>)>,
     Events => RetainedEvents,
+    Exits => millrace_model::messaging::exit::ExitPage,
+    Rewindable => millrace_model::log::outcome::Rewound,
     Handover => millrace_model::messaging::partition::Handover,
     LastUse => Timestamp,
     Leased => Vec<Receipt>,

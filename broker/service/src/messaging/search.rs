@@ -107,15 +107,15 @@ impl LetterSelection {
 }
 
 /// A compiled [`Search`].
-struct Matcher {
+pub(crate) struct Matcher {
     times: Range<Timestamp>,
     filter: Option<(PropertyPaths, Filter)>,
     /// The number of events that could not be parsed, or exceeded the filter's work limit.
-    undecided: u64,
+    pub(crate) undecided: u64,
 }
 
 impl Matcher {
-    fn new(search: &Search) -> Result<Self, ServiceError> {
+    pub(crate) fn new(search: &Search) -> Result<Self, ServiceError> {
         let times = search.from_time.unwrap_or_default()..search.to_time.unwrap_or(Timestamp::MAX);
         if times.start > times.end {
             return Err(ServiceError::problem(
@@ -146,7 +146,7 @@ impl Matcher {
         })
     }
 
-    fn matches(&mut self, stored: &Bytes) -> bool {
+    pub(crate) fn matches(&mut self, stored: &Bytes) -> bool {
         let Some((paths, filter)) = &self.filter else {
             return true;
         };

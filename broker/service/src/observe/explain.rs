@@ -11,7 +11,7 @@ use millrace_model::base::unknown::{UnknownReason, Unknowns};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::config::pipeline::{self, NO_PLUGIN, PluginBinding};
 use millrace_model::log::query::RetainedEventRef;
-use millrace_model::messaging::decision::Verdict;
+use millrace_model::messaging::decision::{Decided, Verdict};
 use millrace_model::observe::plugin_log::{LogLine, LogPosition, LogQuery};
 use millrace_model::{
     Decision, Decisions, Event, Name, Query, QueueId, Revision, SubscriptionId, Timestamp, TopicId,
@@ -19,7 +19,7 @@ use millrace_model::{
 };
 
 use self::change::EventSides;
-use self::version::{destination_topic, named_routing};
+use self::version::{destination_topic, named_routing, version_number};
 use crate::auth::access::Resource;
 use crate::base::lookup;
 use crate::limits::memory::ReservedPage;
@@ -81,6 +81,7 @@ impl Observe<'_> {
             }],
             redone_by: None,
             redo_digest: None,
+            is_later: false,
             explained: Vec::new(),
         };
 
@@ -107,8 +108,9 @@ impl Observe<'_> {
         self.redact_decisions(principal, name, &mut subscriptions);
         let hidden_count = unredacted_count - subscriptions.len();
         unknown.add(UnknownReason::Hidden, hidden_count as u64);
-        self.find_messages(principal, &route.topic, &event.items, &mut subscriptions)
-            .await;
+        let timelines = self
+            .trace(principal, &route.topic, &event.items, &mut subscriptions)
+            .await?;
 
         // Reserve the whole response at once: one that waits for memory must not hold any.
         let decision_bytes: usize = subscriptions.iter().map(SubscriptionDecision::bytes).sum();
@@ -122,6 +124,7 @@ impl Observe<'_> {
                 charge: self.context.charge(bytes).await?,
             },
             subscriptions,
+            timelines,
             is_redone,
             unknown,
             change: change.map(|(change, side)| (change.number, side)),
@@ -174,6 +177,7 @@ impl Observe<'_> {
                 {
                     delivery.sequence = None;
                     delivery.state = None;
+                    delivery.queue_id = None;
                 }
             }
 
@@ -201,6 +205,8 @@ struct Explainer<'a> {
     redone_by: Option<String>,
     /// The digest of that version's configuration, if it was recorded.
     redo_digest: Option<String>,
+    /// Whether that record was added after the publish.
+    is_later: bool,
     /// The result so far.
     explained: Vec<SubscriptionDecision>,
 }
@@ -237,8 +243,8 @@ impl Explainer<'_> {
             let mut decisions = by_subscription(&record);
             self.read_redo(&record);
 
-            let is_redrive = index > 0;
-            if is_redrive {
+            self.is_later = index > 0;
+            if self.is_later {
                 self.explain_topics(revision, decisions, &|_| false).await?;
                 continue;
             }
@@ -410,6 +416,7 @@ impl Explainer<'_> {
         SubscriptionDecision {
             topic: self.downstream_name(topic),
             name: Some(subscription.name.clone()),
+            version: None,
             outcome,
             plugin: None,
             config_digest: None,
@@ -419,6 +426,9 @@ impl Explainer<'_> {
             reason,
             to: Vec::new(),
             log: Vec::new(),
+            messages: Vec::new(),
+            is_at_publish: false,
+            resends: Vec::new(),
         }
     }
 
@@ -467,9 +477,19 @@ impl Explainer<'_> {
         };
 
         let decision = recorded.decision;
+        let mut version = None;
+        if let (Some(historic), Some(event), None) = (subscription, &self.event, &self.redone_by) {
+            version = version_number(self.catalog, topic, historic, (&decision, event));
+        }
+        let messages = decision.messages(recorded.entries.into_iter());
+        let provenance = decision.provenance().cloned().unwrap_or_default();
+        let is_at_publish = !self.is_later
+            && provenance.decided == Decided::AtPublish
+            && provenance.corrected.is_empty();
         self.explained.push(SubscriptionDecision {
             topic: self.downstream_name(topic),
             name: subscription.map(|subscription| subscription.name.clone()),
+            version,
             outcome: decision.shown_outcome(),
             plugin: plugin.filter(|label| label != NO_PLUGIN),
             config_digest,
@@ -481,6 +501,9 @@ impl Explainer<'_> {
                 .or(decision.outcome.reason().map(str::to_owned)),
             to,
             log: Vec::new(),
+            messages,
+            is_at_publish,
+            resends: provenance.resends,
         });
         Ok(())
     }

@@ -1,11 +1,13 @@
 //! The result types of an event's explanation.
 
-use millrace_model::Name;
 use millrace_model::base::unknown::Unknowns;
+use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::query::{EntryState, PeekedEntry, RetainedEventRef};
-use millrace_model::messaging::decision::Verdict;
+use millrace_model::messaging::decision::{Resent, Verdict};
+use millrace_model::messaging::timeline::{NamedExit, Timeline};
 use millrace_model::observe::plugin_log::LogLine;
 use millrace_model::rollout::change::Side;
+use millrace_model::{Name, QueueId};
 
 use crate::limits::memory::ReservedPage;
 
@@ -16,6 +18,8 @@ pub struct Explanation {
     pub event: ReservedPage<RetainedEventRef>,
     /// Each subscription that the event came to.
     pub subscriptions: Vec<SubscriptionDecision>,
+    /// What became of the event in each queue.
+    pub timelines: Vec<Timeline>,
     /// The number of the change that routed it, and the side that it took.
     pub change: Option<(u64, Side)>,
     /// Whether the redo of a change has replaced its record.
@@ -31,6 +35,8 @@ pub struct SubscriptionDecision {
     pub topic: Option<Name>,
     /// The subscription; `None` when it was changed or deleted so long ago that it is forgotten.
     pub name: Option<Name>,
+    /// The number of its version that decided, if that is known.
+    pub version: Option<u64>,
     /// The outcome.
     pub outcome: Verdict,
     /// The plugin version that ran, as `name@version`.
@@ -49,6 +55,11 @@ pub struct SubscriptionDecision {
     pub to: Vec<DeliveryStatus>,
     /// What the plugin wrote while it ran for the event, each line with its node.
     pub log: Vec<(u64, LogLine)>,
+    /// The messages that the topic has recorded for it.
+    pub(crate) messages: Vec<RecordedDelivery>,
+    /// Whether the publish made them.
+    pub(crate) is_at_publish: bool,
+    pub(crate) resends: Vec<Resent>,
 }
 
 impl SubscriptionDecision {
@@ -56,10 +67,12 @@ impl SubscriptionDecision {
     pub(crate) fn bytes(&self) -> usize {
         let reason = self.reason.as_ref().map_or(0, String::len);
         let log = self.log.iter().map(|(_, line)| line.bytes());
+        let exit_count: usize = self.to.iter().map(|delivery| delivery.exits.len()).sum();
         size_of::<Self>()
             + reason
             + self.lookups.iter().map(String::len).sum::<usize>()
             + size_of_val(&*self.to)
+            + exit_count * size_of::<NamedExit>()
             + log.sum::<usize>()
     }
 }
@@ -79,12 +92,20 @@ pub struct DeliveryStatus {
     pub found: Option<(Name, PeekedEntry)>,
     /// Whether a queue that could have it was not searched to its end.
     pub is_search_incomplete: bool,
+    /// The recorded exits of the message, oldest first.
+    pub exits: Vec<NamedExit>,
+    /// The id of the queue, if the caller may read it.
+    pub(crate) queue_id: Option<QueueId>,
+    /// The message, if it waits under its recorded sequence.
+    pub(crate) entry: Option<PeekedEntry>,
+    /// Whether the queue's history shows that the message exists no more.
+    pub(crate) has_left: bool,
     /// Whether a replay has delivered a later copy. Such a message is shown only while it may
     /// exist.
     pub(crate) is_superseded: bool,
     /// What the topic recorded of the message, and of its copies from before a replay. A search
     /// identifies it by these.
-    pub(crate) records: Vec<millrace_model::log::delivered::RecordedDelivery>,
+    pub(crate) records: Vec<RecordedDelivery>,
 }
 
 /// Where a delivery or parked event is now.

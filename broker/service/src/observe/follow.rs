@@ -26,7 +26,7 @@ use crate::{EventSelection, Messaging, Principal, ServiceError};
 const QUEUES_MAX: u32 = 32;
 
 /// How far the clocks of two groups may differ, in milliseconds.
-const SKEW_MS: u64 = 60_000;
+pub(super) const SKEW_MS: u64 = 60_000;
 
 /// What identifies the message of one delivery in one queue.
 #[derive(Clone)]
@@ -144,7 +144,7 @@ impl Observe<'_> {
 
         for decision in decisions {
             let is_unedited = decision.edited_bytes == 0 && decision.topic.is_none();
-            for delivery in &mut decision.to {
+            for delivery in decision.to.iter_mut().filter(|delivery| !delivery.has_left) {
                 let queue_name = delivery.queue.as_ref();
                 let Some(queue) = queue_name.and_then(|name| catalog.queues.get(name)) else {
                     continue;

@@ -5,23 +5,28 @@
 //!
 //! Nothing is stored but each event's record, which is replaced together with its messages. So a
 //! client can resume a redo on any node, and a repeat changes nothing.
+//!
+//! A `resend` selects other events, and plans, places and records their messages in the same way.
 
 mod access;
 mod admission;
 mod commit;
 mod difference;
 mod effect;
+mod followers;
 mod history;
 mod order;
 mod outputs;
 mod page;
 mod page_time;
 mod parts;
+mod paused;
 mod position;
 mod range;
 mod record;
 mod recorder;
 mod renames;
+mod resend;
 mod rewrite;
 mod room;
 mod routings;
@@ -32,16 +37,23 @@ mod today;
 use millrace_model::Feature;
 use millrace_model::rollout::change::{ChangeRedo, ChangeRedoStep, MemberName};
 
+use self::paused::Paused;
 use self::position::Position;
 use self::recorder::Recorder;
 use self::scope::{Scope, Target};
-pub(super) use self::step::PausedRedos;
 use self::step::Step;
 use super::rehearse::rehearsal::READ_BYTES;
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::{Messaging, Principal, Rollout, ServiceError, SubscriptionName};
+
+/// The repairs that are between two of their steps.
+#[derive(Default)]
+pub(super) struct PausedRepairs {
+    redos: Paused<step::Indexes>,
+    resends: Paused<resend::Indexes>,
+}
 
 impl Rollout<'_> {
     /// Takes one step of the redo of a change.
@@ -120,7 +132,8 @@ impl Rollout<'_> {
         scope.check(|text| self.auth().redact_names(principal, text, None))?;
 
         let slot = self.state.rehearsals.take(account)?;
-        let paused = self.state.paused_redos.resume(&scope);
+        let after = scope.request.after.as_ref();
+        let paused = after.and_then(|after| self.state.paused.redos.resume(&scope.key(after)));
         let audited = rights.audited(&scope);
         if !scope.request.dry_run {
             self.messaging().check_storage()?;

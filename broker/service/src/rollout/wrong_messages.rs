@@ -19,16 +19,17 @@ mod index;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue};
-use millrace_model::log::command::{MessageLocation, Purge};
+use millrace_model::log::command::{MessageLocation, Purge, Retract};
 use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::query::{EntryState, EventRecord, PeekedEntry, States};
 use millrace_model::messaging::output::{self, Original, UNTOUCHED};
 use millrace_model::{
-    Event, Feature, GroupId, Name, Proposal, QueueId, Refusal, Timestamp, TopicId, limit,
+    Event, Feature, GroupId, Name, QueueId, Refusal, Timestamp, TopicId, limit,
     messaging::partition,
 };
 
@@ -82,12 +83,20 @@ pub(super) struct Search {
     /// The last message that was found by its time, in each queue.
     last_found: BTreeMap<QueueId, u64>,
     indexes: Indexes,
+    /// Set by a resend: the events that it has yet to send. Leased messages are then found too,
+    /// and the messages of other events do not count against the limits.
+    pub(super) unsent: Option<Range<u64>>,
 }
 
 impl WrongMessage {
     /// Returns whether it may still wait, although it was not found.
     pub(super) fn is_unknown(&self) -> bool {
         self.is_search_incomplete && self.needs_search()
+    }
+
+    /// Returns whether it was found, in any state.
+    pub(super) fn exists(&self) -> bool {
+        self.waits_at.is_some() || self.is_leased
     }
 
     fn set_found(&mut self, queue: QueueId, entry: &PeekedEntry) {
@@ -229,6 +238,8 @@ struct QueueSearch<'q> {
     wrong: Vec<&'q mut WrongMessage>,
     /// See [`WrongMessages::claimed`].
     claimed: &'q mut BTreeSet<(QueueId, u64)>,
+    /// See [`Search::unsent`].
+    unsent: Option<Range<u64>>,
 }
 
 impl Rollout<'_> {
@@ -239,13 +250,17 @@ impl Rollout<'_> {
         sequence: u64,
     ) -> Result<u64, ServiceError> {
         let purged = self.context.locate(queue, move |_, queue| async move {
-            let queue = queue.partition_with(sequence);
-            let purge = Purge {
-                queue: queue.id,
-                sequence: Some(sequence),
+            let partition = queue.partition_with(sequence);
+            let queue = partition.id;
+            let purged = if self.context.full_catalog().has(Feature::History) {
+                let retract = Retract { queue, sequence };
+                self.context.commit_bare(partition.group, retract).await?
+            } else {
+                let sequence = Some(sequence);
+                let purge = Purge { queue, sequence };
+                self.context.commit_bare(partition.group, purge).await?
             };
-            let purged = self.context.commit(queue.group, Proposal::bare(purge));
-            Ok(match purged.await? {
+            Ok(match purged {
                 // A consumer was faster.
                 Err(Refusal::MessageLeased(_)) => Ok(0),
                 purged => purged,
@@ -289,6 +304,7 @@ impl Rollout<'_> {
                 subscription,
                 wrong,
                 claimed: &mut messages.claimed,
+                unsent: search.unsent.clone(),
             };
 
             // Sequences are exact and cheap, so try them in all partitions before comparing

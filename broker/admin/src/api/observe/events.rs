@@ -8,6 +8,7 @@ use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
 use millrace_model::base::unknown::Unknowns;
 use millrace_model::log::query::RetainedEventRef;
+use millrace_model::messaging::timeline::Timeline;
 use millrace_model::rollout::change::Side;
 use millrace_service::{EventSelection, Explanation};
 use serde::Serialize;
@@ -57,6 +58,10 @@ pub(crate) struct EventView<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     subscriptions: Vec<DecisionView<'a>>,
+    /// With `explain`: what became of the event in each queue that it was delivered to.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    timelines: Vec<Timeline>,
     /// With `explain`: the change that was on trial when the event was published, or else the last
     /// one before it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -119,6 +124,7 @@ pub(crate) async fn show(call: Call) -> Reply {
         Explanation {
             event: messaging.topic_event(principal, topic, sequence).await?,
             subscriptions: Vec::new(),
+            timelines: Vec::new(),
             change: None,
             is_redone: false,
             unknown: Unknowns::default(),
@@ -133,6 +139,7 @@ pub(crate) async fn show(call: Call) -> Reply {
             .iter()
             .map(DecisionView::from)
             .collect(),
+        timelines: explanation.timelines,
         change: explanation.change.map(|(number, side)| RoutedBy {
             number,
             side,
@@ -175,6 +182,7 @@ pub(super) fn show_one(
         accepted_at: rfc3339::text(kept.accepted_at),
         event: page::stored(event)?,
         subscriptions: Vec::new(),
+        timelines: Vec::new(),
         change: None,
         unknown: Unknowns::default(),
     })

@@ -2,6 +2,7 @@
 
 use millrace_gateway::DeadLetterView;
 use millrace_model::Name;
+use millrace_model::messaging::timeline::NamedExit;
 use millrace_service::{DeliveryState, DeliveryStatus, SubscriptionDecision};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -17,6 +18,9 @@ pub(crate) struct DecisionView<'a> {
     /// The subscription; absent if it was changed or deleted too long ago.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<&'a str>,
+    /// The number of its version that decided, as in its list of versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<u64>,
     /// `delivered`, `filtered`, `dropped` or `parked`; `held` if a plugin with timers has kept it,
     /// `waiting` if a subscription that runs from events has not reached it yet, and `skipped` if a
     /// replay moved its cursor past it.
@@ -71,6 +75,10 @@ pub(crate) struct PlaceView<'a> {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     search_incomplete: bool,
+    /// How the message left this queue and those to which it moved, oldest first.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    #[schema(required = false)]
+    exits: &'a [NamedExit],
 }
 
 /// A message in a dead-letter queue, after a redrive, or in another data group.
@@ -90,6 +98,7 @@ impl<'a> From<&'a SubscriptionDecision> for DecisionView<'a> {
         Self {
             topic: told.topic.as_ref().map(Name::as_str),
             name: told.name.as_ref().map(Name::as_str),
+            version: told.version,
             outcome: told.outcome.as_str(),
             plugin: told.plugin.as_deref(),
             config_digest: told.config_digest.as_deref(),
@@ -117,6 +126,7 @@ impl<'a> From<&'a DeliveryStatus> for PlaceView<'a> {
                 dead_letter: entry.dead_letter.as_deref().map(DeadLetterView::from),
             }),
             search_incomplete: place.is_search_incomplete,
+            exits: &place.exits,
         }
     }
 }

@@ -121,8 +121,12 @@ impl Facts<'_> {
 
     /// Builds `millrace queue VERB` for a queue, which may belong to another account.
     fn command(&self, verb: &str, queue: &Name) -> CliCommand {
+        self.command_line(&format!("queue {verb}"), queue)
+    }
+
+    fn command_line(&self, words: &str, queue: &Name) -> CliCommand {
         let (account, name) = Account::split(queue.as_str());
-        CliCommand::new(&format!("queue {verb}"))
+        CliCommand::new(words)
             .account(account.unwrap_or(self.account))
             .operands(&[name])
     }
@@ -287,10 +291,10 @@ impl Facts<'_> {
             ..counted(ready)
         };
         let fix = Advice::new(
-            "Find out why they failed with {}, then redrive them with {}.",
+            "Find out why they failed with {}, then retry them with {}.",
             [
                 self.command("dead-letters", &self.queue.name),
-                self.command("redrive", &self.queue.name),
+                self.command_line("retry --dead", &self.queue.name),
             ],
         );
         Some(finding(Cause::DeadLetters, Severity::Warn, text, evidence).with(fix))

@@ -152,8 +152,9 @@ impl Observe<'_> {
             names: Vec::from_iter(plugin),
             ..counted(row.parked)
         };
-        let list = self.command("parked list", &[&format!("{}/{}", row.topic, row.name)]);
-        let fix = Advice::new("{} shows why. Fix the cause, then redrive them.", [list]);
+        let name = format!("{}/{}", row.topic, row.name);
+        let commands = ["parked list", "retry"].map(|words| self.command(words, &[&name]));
+        let fix = Advice::new("{} shows why. Fix the cause, then run {}.", commands);
         Some(finding(Cause::Parked, Severity::Warn, text, evidence).with(fix))
     }
 

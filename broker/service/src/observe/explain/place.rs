@@ -86,11 +86,12 @@ impl Explainer<'_> {
                 .is_some_and(|queue| queue.id == id)
         };
         let messaging = self.observe.messaging();
+        let mut waiting = None;
         let state = match queue.as_ref().filter(|name| has_id(name)) {
             _ if sequence == 0 => DeliveryState::Carried,
             None => DeliveryState::Gone,
             Some(name) => match messaging.entry(name.as_str(), sequence).await {
-                Ok(Some(entry)) => entry.state.into(),
+                Ok(Some(entry)) => waiting.insert(entry).state.into(),
                 // The queue may have been deleted just now.
                 Ok(None) | Err(ServiceError::Refused(Refusal::QueueNotFound(_))) => {
                     DeliveryState::Gone
@@ -103,6 +104,8 @@ impl Explainer<'_> {
             queue,
             sequence: (sequence > 0).then_some(sequence),
             state: Some(state),
+            queue_id: Some(id),
+            entry: waiting,
             ..DeliveryStatus::default()
         })
     }

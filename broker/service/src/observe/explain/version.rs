@@ -3,7 +3,7 @@
 use millrace_model::catalog::{Catalog, Subscription};
 use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::{Decision, Name, QueueId, TopicId};
+use millrace_model::{Decision, Event, Name, QueueId, TopicId};
 
 use super::VisitedTopic;
 
@@ -23,6 +23,35 @@ pub(super) fn named_routing<'c>(
 
     let version = current.versions.get(decision.version()?)?;
     Some(&version.routing)
+}
+
+/// The number of the version that made a decision, while the subscription keeps that version.
+pub(super) fn version_number(
+    catalog: &Catalog,
+    visited: &VisitedTopic,
+    historic: &Subscription,
+    (decision, event): (&Decision, &Event),
+) -> Option<u64> {
+    if let Some(named) = decision.version() {
+        return Some(named);
+    }
+    let route = catalog.topics.get(visited.name.as_ref()?)?;
+    let current = route.subscriptions.get(&historic.name)?;
+    if current.id != historic.id {
+        return None;
+    }
+
+    let config = &historic.settings.config;
+    if config
+        .canary
+        .as_ref()
+        .is_some_and(|canary| canary.takes(event))
+    {
+        let mut deployments = current.deployments.iter();
+        let trial = deployments.rfind(|step| step.revision <= historic.settings.version)?;
+        return trial.version;
+    }
+    current.versions.number_of(&config.routing())
 }
 
 /// Finds the name of the topic `id` among the destinations of a subscription.

@@ -15,7 +15,7 @@ use millrace_model::log::command::{CorrectEvents, Delivery, EventCorrection, Res
 use millrace_model::log::outcome::CorrectionResult;
 use millrace_model::log::query::EventRecord;
 use millrace_model::rollout::change::{ChangeRedoStep, RedoneQueue};
-use millrace_model::{Event, Feature, Proposal, Query, QueueId, Refusal};
+use millrace_model::{Decisions, Event, Feature, Proposal, Query, QueueId, Refusal};
 
 use self::command::Prepared;
 use self::draft::Draft;
@@ -187,7 +187,10 @@ impl Writer<'_> {
             remote.leaving.extend(&correction.remote);
         }
         remote.keep_in_place(&mut orders);
-        let mut results = self.commit(commands, payloads, orders).await?.into_iter();
+        let mut results = self
+            .commit(commands, Vec::new(), payloads, orders)
+            .await?
+            .into_iter();
 
         for (draft, prepared) in drafts.iter().zip(prepared) {
             let sequence = draft.examined.sequence();
@@ -281,9 +284,11 @@ impl Writer<'_> {
         Ok(self.rollout.context.read(self.topic.group, query).await??)
     }
 
-    async fn commit(
+    /// Commits corrections, unless this is a dry run. See [`CorrectEvents`] for `later`.
+    pub(super) async fn commit(
         self,
         events: Vec<EventCorrection>,
+        later: Vec<(u64, Decisions)>,
         payloads: Vec<Bytes>,
         mut orders: Vec<RestoreOrder>,
     ) -> Result<Vec<CorrectionResult>, ServiceError> {
@@ -313,6 +318,7 @@ impl Writer<'_> {
             elsewhere: cross_group::elsewhere(catalog, self.topic.group, plans),
             events,
             orders: catalog.has(Feature::Repairs).then_some(orders),
+            later,
         };
         Ok(self
             .rollout

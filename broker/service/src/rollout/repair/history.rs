@@ -68,6 +68,17 @@ impl History {
         history
     }
 
+    /// Returns the account's subscriptions that have delivered to a queue, at any time.
+    pub(super) fn feeders_of(
+        catalog: &Catalog,
+        account: Account,
+        queue: &Name,
+    ) -> BTreeSet<MemberName> {
+        let (mut known, _) = known::collect(catalog, account);
+        known.retain(|_, known| known.destinations().any(|to| to.queue() == Some(queue)));
+        known.into_keys().collect()
+    }
+
     pub(super) fn index_of(&self, id: SubscriptionId) -> Option<usize> {
         self.by_id.get(&id).copied()
     }

@@ -405,7 +405,11 @@ impl<'r> TopicRedo<'r> {
     }
 }
 
-/// Returns whether a cursor, a redrive or a redo has decided on an event.
+/// Returns whether a cursor, a redrive, a redo or a resend has decided on an event.
 fn was_continued(record: &EventRecord) -> bool {
-    record.decisions.len() > 1 || record.decisions[0].corrected_at().is_some()
+    let first = &record.decisions[0];
+    let mut decisions = first.decisions.iter();
+    record.decisions.len() > 1
+        || first.corrected_at().is_some()
+        || decisions.any(|decision| decision.provenance().is_some())
 }

@@ -154,7 +154,7 @@ impl Rollout<'_> {
     }
 
     /// Returns the sequence of the first wanted event, or else that of the next to come.
-    async fn first_sequence(
+    pub(super) async fn first_sequence(
         self,
         topic: &Topic,
         wanted: EventsWanted,

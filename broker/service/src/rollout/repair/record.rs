@@ -14,6 +14,8 @@ pub(super) struct Entry {
     /// The sequence in its parked list; 0 if that is in another group.
     pub(super) parked: Option<u64>,
     pub(super) provenance: Provenance,
+    /// The index of the stored part that it was read from, and its own index there.
+    pub(super) stored_at: (usize, usize),
 }
 
 impl Entry {
@@ -24,6 +26,7 @@ impl Entry {
             messages: Vec::new(),
             parked: None,
             provenance: Provenance::default(),
+            stored_at: (0, 0),
         }
     }
 
@@ -67,12 +70,15 @@ pub(super) fn read(parts: &[Decisions]) -> Option<Vec<Entry>> {
         if index > 0 {
             of_part.decided = Decided::Later(part.revision);
         }
-        entries.extend(part.each().map(|(decision, places, parked)| Entry {
-            decision: decision.clone(),
-            messages: decision.messages(places.iter().copied()),
-            parked,
-            provenance: decision.provenance().unwrap_or(&of_part).clone(),
-        }));
+        for (position, (decision, places, parked)) in part.each().enumerate() {
+            entries.push(Entry {
+                decision: decision.clone(),
+                messages: decision.messages(places.iter().copied()),
+                parked,
+                provenance: decision.provenance().unwrap_or(&of_part).clone(),
+                stored_at: (index, position),
+            });
+        }
     }
     Some(entries)
 }

@@ -69,6 +69,7 @@ impl Recorder {
                     change,
                     audited: audited.clone(),
                     queues: queues.to_vec(),
+                    is_resend: false,
                 })
         });
         let commits = notes.map(async |note| {

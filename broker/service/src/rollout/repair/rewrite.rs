@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::log::delivered::RecordedDelivery;
-use millrace_model::messaging::decision::{Decided, Provenance, RecordedStatus, Verdict};
+use millrace_model::messaging::decision::{Decided, RecordedStatus, Verdict};
 use millrace_model::{Decision, QueueId, TopicId};
 
 use super::difference::Difference;
@@ -234,10 +234,8 @@ impl<'r> Rewriter<'r> {
                 continue;
             }
 
-            entry.provenance = Provenance {
-                decided: Decided::InRedo(revision),
-                corrected: Vec::new(),
-            };
+            entry.provenance.decided = Decided::InRedo(revision);
+            entry.provenance.corrected.clear();
             let topics = std::mem::take(&mut entry.decision.topics);
             let delivers =
                 !topics.is_empty() || entry.messages.iter().any(RecordedDelivery::is_current);

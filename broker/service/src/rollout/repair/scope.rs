@@ -26,6 +26,8 @@ pub(super) type Members = Vec<(usize, Option<usize>)>;
 pub(super) enum Target {
     Change(Arc<RoutingChange>),
     Subscription(MemberName),
+    /// For a resend. Its members are the subscriptions that have ever delivered to the queue.
+    Queue(Name),
 }
 
 /// One side of a change, which was wrong.
@@ -187,6 +189,7 @@ impl Scope {
         let mut members = BTreeSet::new();
         match &target {
             Target::Subscription(name) => members.extend([name.clone()]),
+            Target::Queue(queue) => members = History::feeders_of(&catalog, account, queue),
             Target::Change(change) => {
                 members.extend(change.members.values().map(|member| member.name.clone()));
                 bad_sides = mistaken_sides(&catalog, change, &request);
@@ -228,8 +231,18 @@ impl Scope {
     pub(super) fn change(&self) -> Option<&Arc<RoutingChange>> {
         match &self.target {
             Target::Change(change) => Some(change),
-            Target::Subscription(_) => None,
+            Target::Subscription(_) | Target::Queue(_) => None,
         }
+    }
+
+    /// Identifies the step that begins at `position`.
+    pub(super) fn key(&self, position: &str) -> String {
+        let target = match &self.target {
+            Target::Change(change) => change.opened.revision.0.to_string(),
+            Target::Subscription(name) => name.path(),
+            Target::Queue(name) => name.to_string(),
+        };
+        format!("{target} {position} {}", self.request.dry_run)
     }
 
     /// Returns whether every event gets the present version of the members, whichever it had.
@@ -288,6 +301,7 @@ impl Scope {
         match &self.target {
             _ if self.renews_all() => Ok(()),
             Target::Change(change) => self.check_role(change, redact),
+            Target::Queue(_) => Ok(()),
             Target::Subscription(_) => {
                 let detail = "name the first event that should get the subscription's version";
                 Err(ServiceError::problem("/from", "missing_field", detail))

@@ -9,7 +9,6 @@ use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::TopicRoute;
 use millrace_model::rollout::change::ChangeRedoStep;
 use millrace_model::{QueueId, Refusal, TopicId};
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::access::Rights;
@@ -18,7 +17,7 @@ use super::order::Order;
 use super::page::TopicRedo;
 use super::position::{ALL_READ, Position};
 use super::room::{self, AccountRoom};
-use super::scope::{Scope, Target};
+use super::scope::Scope;
 use crate::messaging::scan::SCAN_TIME;
 use crate::{Rollout, ServiceError};
 
@@ -29,37 +28,6 @@ pub(super) struct Indexes {
     searches: BTreeMap<(TopicId, Option<QueueId>), Searches>,
     order: Order,
     account: AccountRoom,
-}
-
-/// The indexes of redos between two steps, under the position of the next. Losing one only repeats
-/// work.
-#[derive(Default)]
-pub(in crate::rollout) struct PausedRedos(Mutex<Vec<(String, Indexes)>>);
-
-impl PausedRedos {
-    const MAX: usize = 4;
-
-    /// Takes the indexes of a redo whose previous step this node has taken.
-    pub(super) fn resume(&self, scope: &Scope) -> Option<Indexes> {
-        let key = Self::key(scope, scope.request.after.as_ref()?);
-        let mut paused = self.0.lock();
-        let index = paused.iter().position(|(paused_at, _)| *paused_at == key)?;
-        Some(paused.remove(index).1)
-    }
-
-    fn pause(&self, scope: &Scope, position: &str, indexes: Indexes) {
-        let mut paused = self.0.lock();
-        paused.insert(0, (Self::key(scope, position), indexes));
-        paused.truncate(Self::MAX);
-    }
-
-    fn key(scope: &Scope, position: &str) -> String {
-        let target = match &scope.target {
-            Target::Change(change) => change.opened.revision.0.to_string(),
-            Target::Subscription(name) => name.path(),
-        };
-        format!("{target} {position} {}", scope.request.dry_run)
-    }
 }
 
 pub(super) struct Step<'s> {
@@ -127,8 +95,8 @@ impl<'s> Step<'s> {
         self.results.waiting = skipped.fold(0, |sum, skipped| sum.saturating_add(skipped.count));
         let next = self.position.to_string();
         let indexes = std::mem::take(&mut self.indexes);
-        let paused = &self.rollout.state.paused_redos;
-        paused.pause(self.scope, &next, indexes);
+        let paused = &self.rollout.state.paused.redos;
+        paused.pause(self.scope.key(&next), indexes);
         self.results.next = Some(next);
         Ok(())
     }
@@ -246,7 +214,8 @@ impl<'s> Step<'s> {
     }
 }
 
-fn describe(scope: &Scope, refusal: Refusal) -> String {
+/// Says why a refusal keeps a repair waiting.
+pub(super) fn describe(scope: &Scope, refusal: Refusal) -> String {
     match refusal {
         Refusal::QueueFull(name) => room::describe_full(&name, true),
         Refusal::QueueMoving(WhichQueue::Id(id))

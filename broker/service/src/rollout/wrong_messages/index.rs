@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::log::query::{EntryState, States};
-use millrace_model::{Event, Feature, QueueId, QueueKind, limit};
+use millrace_model::{Event, Feature, Origin, QueueId, QueueKind, limit};
 
 use super::claim::ContentKeys;
 use super::window::CLOCK_SKEW_MS;
@@ -96,8 +96,10 @@ impl Rollout<'_> {
             content.into_iter().chain([Key::Event(wrong.event)])
         });
         let candidates = keys.flat_map(|key| index.sequences(key)).collect();
-        let entries = self.entries_at(queue, candidates).await?.into_values();
-        let waiting = Vec::from_iter(entries.filter(|entry| entry.state != EntryState::Leased));
+        let mut waiting = Vec::from_iter(self.entries_at(queue, candidates).await?.into_values());
+        if search.unsent.is_none() {
+            waiting.retain(|entry| entry.state != EntryState::Leased);
+        }
 
         let place = (queue.id, queue.group);
         self.claim(search, place, &waiting, WrongMessage::needs_search)
@@ -140,6 +142,12 @@ impl Rollout<'_> {
                     .as_ref()
                     .is_none_or(|letter| letter.dead_at.0 >= earliest)
             });
+            if let Some(unsent) = &search.unsent {
+                let is_unsent = |origin: Origin| {
+                    origin.topic == search.topic && unsent.contains(&origin.sequence)
+                };
+                entries.retain(|entry| entry.origin.is_none_or(is_unsent));
+            }
             let examined = entries.len();
             entries.retain(|entry| entry.dead_letter.as_ref().map(|letter| letter.queue) == source);
 

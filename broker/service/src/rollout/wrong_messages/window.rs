@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use millrace_model::catalog::Queue;
 use millrace_model::limit;
 use millrace_model::log::query::States;
 
@@ -33,6 +32,13 @@ fn is_sought(wrong: &WrongMessage) -> bool {
 }
 
 impl QueueSearch<'_> {
+    fn states(&self) -> States {
+        match self.unsent {
+            Some(_) => States::ALL,
+            None => WAITING,
+        }
+    }
+
     fn sought_count(&self) -> usize {
         self.wrong.iter().filter(|wrong| is_sought(wrong)).count()
     }
@@ -65,7 +71,7 @@ impl Rollout<'_> {
         for span in spans(times) {
             let earliest = span.start().saturating_sub(CLOCK_SKEW_MS);
             let scan_from = earliest.saturating_sub(TRANSIT_MS);
-            let mut next = Some(self.sequence_before(search.queue, scan_from).await?);
+            let mut next = Some(self.sequence_before(search, scan_from).await?);
             while let Some(after) = next
                 && search.sought_count() > 0
             {
@@ -85,7 +91,7 @@ impl Rollout<'_> {
         after: u64,
         last_found: &mut u64,
     ) -> Result<Option<u64>, ServiceError> {
-        let page = self.entries(search.queue, WAITING, after, limit::PAGE_ITEMS_MAX);
+        let page = self.entries(search.queue, search.states(), after, limit::PAGE_ITEMS_MAX);
         let (group, mut entries) = page.await?;
 
         // More may follow if the page is full, and does not end too long after `times`.
@@ -105,12 +111,14 @@ impl Rollout<'_> {
 
     /// Finds a sequence before all waiting messages that were enqueued at `at` or later, by binary
     /// search. Messages that were delayed in transit may be out of order.
-    async fn sequence_before(self, queue: &Queue, at: u64) -> Result<u64, ServiceError> {
+    async fn sequence_before(self, search: &QueueSearch<'_>, at: u64) -> Result<u64, ServiceError> {
         let mut low = 0;
         let mut high = SEQUENCE_MAX;
         while low + 1 < high {
             let middle = low + (high - low) / 2;
-            let (_, next) = self.entries(queue, WAITING, middle, 1).await?;
+            let (_, next) = self
+                .entries(search.queue, search.states(), middle, 1)
+                .await?;
             match next.first() {
                 Some(entry) if entry.enqueued_at.0 < at => low = entry.sequence,
                 _ => high = middle,

@@ -53,7 +53,11 @@ impl Writer<'_> {
         Ok(())
     }
 
-    async fn recorded_delays(self, from: u64) -> Result<Delays, ServiceError> {
+    /// Reads the delays that publishers gave the events of a page.
+    pub(in crate::rollout::repair) async fn recorded_delays(
+        self,
+        from: u64,
+    ) -> Result<Delays, ServiceError> {
         if !self.scope.catalog.has(Feature::Repairs) {
             return Ok(Delays::new());
         }

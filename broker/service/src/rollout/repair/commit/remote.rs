@@ -179,7 +179,7 @@ impl Writer<'_> {
                 ..EventCorrection::default()
             });
         }
-        self.commit(corrections, Vec::new(), Vec::new())
+        self.commit(corrections, Vec::new(), Vec::new(), Vec::new())
             .await
             .map(drop)
     }

@@ -1,26 +1,24 @@
 //! Decides which parts of a page are corrected now: those that can be, that have room, and that keep
 //! their FIFO keys in order.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::Queue;
-use millrace_model::log::command::RestoreOrder;
-use millrace_model::{Feature, Lane, Origin, QueueId, QueueKind, Refusal, Timestamp, limit};
+use millrace_model::log::command::{Delivery, RestoreOrder};
+use millrace_model::log::query::RetainedEventRef;
+use millrace_model::{Feature, Lane, Origin, QueueId, QueueKind, Refusal, Timestamp};
 
 use super::draft::Draft;
 use super::{Examined, Pass, Stop, Writer};
 use crate::ServiceError;
 use crate::rollout::repair::effect::Left;
-use crate::rollout::repair::order::{Arrival, Queued};
+use crate::rollout::repair::followers::{Followers, are_movable};
+use crate::rollout::repair::order::Arrival;
 use crate::rollout::repair::parts::{Missing, Part};
 use crate::rollout::repair::position::{SKIPPED_MAX, Skipped};
 use crate::rollout::repair::room::{self, Growth, Room};
-
-/// A page ends once its corrections move this many messages, since its group waits meanwhile.
-const PAGE_MOVES_MAX: usize = 4 * limit::REDO_KEY_MOVES_MAX;
 
 const OUT_OF_ORDER: Left = Left::Unknown(UnknownReason::OutOfOrder);
 
@@ -29,10 +27,7 @@ const OUT_OF_ORDER: Left = Left::Unknown(UnknownReason::OutOfOrder);
 struct Targets {
     /// `None` for one without limits.
     rooms: BTreeMap<QueueId, Option<Room>>,
-    /// The FIFO queues, each with the messages that follow its corrections.
-    followers: BTreeMap<QueueId, BTreeSet<u64>>,
-    /// The keys whose followers are known to wait.
-    checked: BTreeSet<(QueueId, Lane)>,
+    followers: Followers,
 }
 
 impl<'w> Writer<'w> {
@@ -55,8 +50,7 @@ impl<'w> Writer<'w> {
         let mut stop = None;
         for index in 0..drafts.len() {
             let draft = &mut drafts[index];
-            let moves: usize = targets.followers.values().map(BTreeSet::len).sum();
-            let is_at_limit = *pass.allowance == 0 || moves >= PAGE_MOVES_MAX;
+            let is_at_limit = *pass.allowance == 0 || targets.followers.is_full();
 
             let mut why = (is_at_limit && !draft.parts.is_empty()).then_some(Stop::Limit);
             if why.is_none() {
@@ -244,16 +238,16 @@ impl<'w> Writer<'w> {
                     continue;
                 }
 
-                let arrival = self.arrival(draft.examined, &part.missing[index]);
-                match self.followers(queue, &arrival, pass, targets).await? {
-                    Some(followers) if can_move && followers.iter().all(is_movable) => {
-                        let sequences = followers.iter().map(|message| message.sequence);
-                        let listed = targets.followers.entry(queue.id).or_default();
-                        listed.extend(sequences);
-                        if let Some(first) = followers.first() {
-                            pass.order
-                                .note_listed(queue.id, arrival.lane, first.sequence);
-                        }
+                let missing = &part.missing[index];
+                let event = &draft.examined.record.event;
+                let arrival = self.arrival(event, missing.subscription, &missing.wanted.delivery);
+                let known = &mut targets.followers;
+                match known
+                    .find(self.rollout, pass.order, queue, &arrival)
+                    .await?
+                {
+                    Some(followers) if can_move && are_movable(&followers) => {
+                        known.list(pass.order, queue.id, &arrival, &followers);
                         part.missing[index].is_ordered = true;
                     }
                     _ if self.scope.request.append => {}
@@ -285,52 +279,23 @@ impl<'w> Writer<'w> {
         Ok(Some(queue))
     }
 
-    fn arrival(self, examined: &Examined, missing: &Missing) -> Arrival {
-        let lane = missing.wanted.delivery.marks.lane.unwrap_or_default();
-        let name = &self.scope.history.timelines[missing.subscription]
-            .template
-            .name;
+    /// Describes a message of a subscription for the order of its FIFO queue.
+    pub(in crate::rollout::repair) fn arrival(
+        self,
+        event: &RetainedEventRef,
+        subscription: usize,
+        delivery: &Delivery,
+    ) -> Arrival {
+        let lane = delivery.marks.lane.unwrap_or_default();
+        let name = &self.scope.history.timelines[subscription].template.name;
         Arrival {
-            origin: self.origin(examined),
-            accepted_at: examined.record.event.accepted_at,
+            origin: Origin {
+                topic: self.topic.id,
+                sequence: event.sequence,
+            },
+            accepted_at: event.accepted_at,
             lane,
             has_key: lane != Lane::of(name.as_str()),
-        }
-    }
-
-    /// Returns the waiting messages that must follow a correction; `None` if they are too many.
-    async fn followers(
-        self,
-        queue: &Queue,
-        arrival: &Arrival,
-        pass: &mut Pass<'_>,
-        targets: &mut Targets,
-    ) -> Result<Option<Vec<Queued>>, ServiceError> {
-        if let Entry::Vacant(unread) = targets.followers.entry(queue.id) {
-            self.rollout.read_keys(pass.order, queue).await?;
-            unread.insert(BTreeSet::new());
-        }
-
-        loop {
-            let Some(followers) = pass.order.followers(queue.id, arrival) else {
-                return Ok(None);
-            };
-
-            // Those that have left do no harm, unless they would stop the correction.
-            let are_too_many = followers.len() > limit::REDO_KEY_MOVES_MAX;
-            let key = (queue.id, arrival.lane);
-            if (!are_too_many && followers.iter().all(is_movable)) || targets.checked.contains(&key)
-            {
-                return Ok((!are_too_many).then_some(followers));
-            }
-
-            let listed = (arrival, &followers[..]);
-            let forgetting = self
-                .rollout
-                .forget_taken(pass.order, queue, listed, !are_too_many);
-            if !forgetting.await? {
-                targets.checked.insert(key);
-            }
         }
     }
 
@@ -345,21 +310,9 @@ impl<'w> Writer<'w> {
             }
         }
 
-        let orders = targets.followers.into_iter().filter_map(|(queue, later)| {
-            Some(RestoreOrder {
-                queue,
-                topic: self.topic.id,
-                events: events.remove(&queue)?,
-                later: later.into_iter().collect(),
-                unread_from: pass.order.unread_from(queue),
-            })
-        });
-        orders.collect()
+        let followers = targets.followers;
+        followers.into_orders(pass.order, self.topic.id, events)
     }
-}
-
-fn is_movable(message: &Queued) -> bool {
-    message.origin.is_some()
 }
 
 /// Leaves the parts that would follow a later message of their key, which cannot be moved. One that
