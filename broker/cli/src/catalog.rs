@@ -4,6 +4,8 @@
 
 pub(crate) mod find;
 pub(crate) mod queue;
+pub(crate) mod resend;
+pub(crate) mod retry;
 mod search;
 pub(crate) mod subscription;
 pub(crate) mod topic;

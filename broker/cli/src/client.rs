@@ -21,6 +21,7 @@ mod payload;
 pub mod plugin_cache;
 pub mod process;
 pub(crate) mod profile;
+pub(crate) mod repair;
 pub mod response;
 #[cfg(test)]
 pub(crate) mod scripted;

@@ -34,7 +34,7 @@ pub use input::values::JsonArg;
 
 use admin::{cluster, doctor};
 use auth::{account, audit, collaborator, key, login, policy, team, user};
-use catalog::{find, queue, subscription, topic};
+use catalog::{find, queue, resend, retry, subscription, topic};
 use client::Group;
 use jobs::{link, schedule};
 use messaging::{parked, publish, receive, settle};
@@ -76,6 +76,10 @@ pub enum Command {
     Rollback(config::RollbackArgs),
     /// Correct the events that a bad or replaced routing handled
     Redo(config::RedoArgs),
+    /// Send events to a queue again, after a consumer's mistake
+    Resend(resend::ResendArgs),
+    /// Retry waiting messages, dead letters or parked events
+    Retry(retry::RetryArgs),
     /// Manage topics, which events are published to
     Topic(ResourceArgs<topic::TopicConfig, topic::TopicVerb>),
     /// Manage queues, which hold events for consumers
@@ -108,7 +112,7 @@ pub enum Command {
     Reject(settle::RejectArgs),
     /// Extend the leases of received events
     Extend(settle::ExtendArgs),
-    /// Find events in all topics, and show where each is now
+    /// Find events in all topics, and show what became of each
     ///
     /// Exits with 1 if no event matches.
     Find(find::FindArgs),
@@ -120,7 +124,7 @@ pub enum Command {
     Plugin(Group<plugin::PluginVerb>),
     /// Manage lookups: the tables and secret keys that stages use
     Lookup(Group<lookup::LookupVerb>),
-    /// Inspect, redrive or discard events that a plugin failed on
+    /// Inspect or discard events that a plugin failed on
     Parked(Group<parked::ParkedVerb>),
     /// Save a broker address and token as a profile
     #[command(after_help = login::EXAMPLES)]
@@ -171,6 +175,8 @@ impl Command {
             Self::Changes(args) => args.run().await,
             Self::Promote(args) => args.promote().await,
             Self::Redo(args) => args.run().await,
+            Self::Resend(args) => args.run().await,
+            Self::Retry(args) => args.run().await,
             Self::Rollback(args) => args.run().await,
             Self::Topic(args) => args.run().await,
             Self::Queue(args) => args.run().await,

@@ -6,4 +6,5 @@ pub(crate) mod alarm;
 pub(crate) mod explain;
 pub(crate) mod notifier;
 pub(crate) mod silence;
+mod timeline;
 pub(crate) mod top;

@@ -133,6 +133,11 @@ fn read(mut command: clap::Command, words: &[OsString]) -> Result<Cli, clap::Err
 
 /// The definition of the command line.
 fn definition() -> clap::Command {
+    help::without_succeeded(whole_definition())
+}
+
+/// As [`definition`], with the older commands that only the reference lists.
+fn whole_definition() -> clap::Command {
     help::grouped(Cli::command()).max_term_width(HELP_COLUMNS_MAX)
 }
 

@@ -96,7 +96,11 @@ pub(crate) async fn run(args: AuditArgs) -> Result<()> {
         }
         if let Some(redo) = record.redo {
             let resource = row["resource"].as_str().unwrap_or_default();
-            row["resource"] = format!("{resource} ({redo})").into();
+            let counts = match &redo.queues[..] {
+                [resent] if row["action"] == "queue:resend" => format!("{} sent", resent.sent),
+                _ => redo.to_string(),
+            };
+            row["resource"] = format!("{resource} ({counts})").into();
         }
     }
     out.items(&response, &COLUMNS, "the audit log is empty")

@@ -12,7 +12,7 @@ use super::search::{Conditions, Scan};
 use crate::client::response::{Coverage, PAGE_ITEMS, Pages, decode};
 use crate::client::{Client, ClientArgs, Endpoint};
 use crate::failure::{self, Problem, Verdict};
-use crate::observe::explain;
+use crate::observe::explain::{self, Detail};
 use crate::output::{self, Output, Verbatim};
 use crate::resource::Fields;
 
@@ -41,6 +41,8 @@ pub struct FindArgs {
     #[arg(long, value_name = "N", default_value_t = 20)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=1_000))]
     limit: u16,
+    #[command(flatten)]
+    detail: Detail,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -116,7 +118,7 @@ impl FindArgs {
             }
         }
 
-        found.print(&mut client, out).await?;
+        found.print(&mut client, out, self.detail).await?;
         if found.matches == 0 {
             return Err(Verdict::new(NOT_FOUND, found.nothing()).into());
         }
@@ -180,7 +182,7 @@ impl FindArgs {
     }
 
     fn request(&self) -> Fields {
-        let filter = self.text.as_deref().map(filter_for);
+        let filter = filter_for(self.text.as_slice());
         self.conditions
             .fields()
             .with("filter", filter)
@@ -188,16 +190,27 @@ impl FindArgs {
     }
 }
 
-/// Builds the filter for `TEXT`. A consumer sees the id `ID#TOPIC/SUBSCRIPTION/N` if the event was
-/// split or delivered again, but the topic has only `ID`.
-fn filter_for(text: &str) -> Value {
-    let mut alternatives = Vec::from_iter(ATTRIBUTES.map(|name| json!({ name: [text] })));
-    for (at, _) in text.match_indices('#') {
-        if text[at..].contains('/') && at > 0 {
-            alternatives.push(json!({"id": [&text[..at]]}));
+/// Builds the filter for each `TEXT`, if there is one. A consumer sees the id
+/// `ID#TOPIC/SUBSCRIPTION/N` if the event was split or delivered again, but the topic has only `ID`.
+pub(super) fn filter_for(texts: &[String]) -> Option<Value> {
+    if texts.is_empty() {
+        return None;
+    }
+
+    let mut original_ids = Vec::new();
+    for text in texts {
+        for (at, _) in text.match_indices('#') {
+            if text[at..].contains('/') && at > 0 {
+                original_ids.push(&text[..at]);
+            }
         }
     }
-    json!({"match": {"$or": alternatives}})
+
+    let mut alternatives = Vec::from_iter(ATTRIBUTES.map(|name| json!({ name: texts })));
+    if !original_ids.is_empty() {
+        alternatives.push(json!({"id": original_ids}));
+    }
+    Some(json!({"match": {"$or": alternatives}}))
 }
 
 fn is_invalid_search(error: &anyhow::Error) -> bool {
@@ -213,7 +226,7 @@ impl Found {
         });
     }
 
-    async fn print(&self, client: &mut Client, out: Output) -> Result<()> {
+    async fn print(&self, client: &mut Client, out: Output, detail: Detail) -> Result<()> {
         let mut items = Vec::new();
         let mut footnotes = BTreeSet::new();
         for event in &self.newest {
@@ -221,7 +234,7 @@ impl Found {
             if out.is_json() {
                 items.push(explanation);
             } else {
-                footnotes.extend(print_event(out, event, &explanation.view())?);
+                footnotes.extend(print_event(out, event, &explanation.view(), detail)?);
             }
         }
 
@@ -289,7 +302,12 @@ async fn explanation_of(client: &mut Client, event: &Match) -> Verbatim {
 }
 
 /// Returns the footnotes that the event's table needs.
-fn print_event(out: Output, event: &Match, explanation: &Value) -> Result<Vec<&'static str>> {
+fn print_event(
+    out: Output,
+    event: &Match,
+    explanation: &Value,
+    detail: Detail,
+) -> Result<Vec<&'static str>> {
     let Match {
         topic, sequence, ..
     } = event;
@@ -299,7 +317,7 @@ fn print_event(out: Output, event: &Match, explanation: &Value) -> Result<Vec<&'
         out.done(&output::one_line(&line), &Value::Null)?;
     } else {
         let explanation: explain::Explanation = decode(explanation)?;
-        explain::print_explanation(out, topic, *sequence, &explanation)?;
+        explain::print_explanation(out, (topic, *sequence), &explanation, detail)?;
         footnotes = explanation.footnotes();
     }
 

@@ -1,12 +1,14 @@
 //! `millrace queue`: manages queues, and inspects the events in them.
 
 mod config;
-mod dead_letters;
+pub(super) mod dead_letters;
 mod diagnosis;
+mod history;
 mod kind;
 mod pause;
 pub(crate) mod push;
-mod redrive;
+pub(super) mod redrive;
+pub(super) mod rewind;
 mod transaction;
 
 use anyhow::{Result, bail};
@@ -18,7 +20,6 @@ use super::search::SearchArgs;
 use crate::auth::resource_policy::ResourcePolicyVerb;
 use crate::client::response::{Counters, Queue, decode};
 use crate::client::{Client, Endpoint};
-use crate::failure::with_advice;
 use crate::output::{self, Output, Verbatim};
 use crate::resource::{Collection, Fields, ListArgs, Resource, Verbs};
 use kind::QueueKind;
@@ -71,6 +72,8 @@ pub(crate) enum QueueVerb {
     Peek(PeekArgs),
     /// Search a queue's events by time and filter
     Search(SearchArgs),
+    /// List how and when messages left a queue
+    History(history::HistoryArgs),
     /// Show the recent attempts of a push queue
     Attempts {
         /// Name of the queue
@@ -84,21 +87,12 @@ pub(crate) enum QueueVerb {
         #[arg(long, value_name = "N")]
         sequence: Option<u64>,
     },
-    /// Count dead letters by source and reason, and redrive or delete a selection
+    /// Count dead letters by source and reason, or delete a selection
     ///
-    /// Without --redrive or --delete, nothing is changed.
+    /// `millrace retry QUEUE --dead` moves them back to their queue.
     DeadLetters(dead_letters::DeadLetterArgs),
     /// Restore acknowledged events; requires `rewind_seconds` on the queue
-    Rewind {
-        /// Name of the queue
-        name: String,
-        /// Restore events accepted at or after this time (RFC 3339), such as 2030-01-31T08:00:00Z
-        #[arg(long, value_name = "TIME", value_parser = crate::input::values::time(), required_unless_present = "sequence")]
-        to: Option<String>,
-        /// Restore events from this sequence number on
-        #[arg(long, value_name = "N", conflicts_with = "to")]
-        sequence: Option<u64>,
-    },
+    Rewind(rewind::RewindArgs),
     /// Begin a transaction: hold an event until it is committed
     Prepare(transaction::PrepareArgs),
     /// Commit a transaction and deliver its events
@@ -153,7 +147,8 @@ impl Verbs for QueueVerb {
             Self::Resume { name } => pause::set(queues, &name, false).await,
             Self::Purge { name, sequence } => purge(client, out, &name, sequence).await,
             Self::Peek(peek) => peek.run(client, out).await,
-            Self::Rewind { name, to, sequence } => rewind(client, out, &name, to, sequence).await,
+            Self::Rewind(rewind) => rewind.run(client, out).await,
+            Self::History(history) => history.run(client, out).await,
             Self::Search(search) => search.run(client, out, "queues", message_columns).await,
             Self::Attempts { name } => diagnosis::attempts(client, out, &name).await,
             Self::Retry { name, sequence } => retry(client, out, &name, sequence).await,
@@ -167,18 +162,13 @@ impl Verbs for QueueVerb {
     }
 }
 
-fn endpoint(name: &str) -> Endpoint {
+pub(super) fn endpoint(name: &str) -> Endpoint {
     Endpoint::of(["v1", "queues", name])
 }
 
 #[derive(Deserialize)]
 struct Purged {
     purged: u64,
-}
-
-#[derive(Deserialize)]
-struct Rewound {
-    rewound: u64,
 }
 
 #[derive(Deserialize)]
@@ -214,23 +204,12 @@ async fn purge(client: &mut Client, out: Output, name: &str, sequence: Option<u6
     out.done(&format!("{deleted} deleted from {name}"), &response)
 }
 
-async fn rewind(
+pub(super) async fn retry(
     client: &mut Client,
     out: Output,
     name: &str,
-    to: Option<String>,
     sequence: Option<u64>,
 ) -> Result<()> {
-    let body = Fields::default().with("to", to).with("sequence", sequence);
-
-    let response = client.post(endpoint(name).then("rewind"), &body).await;
-    let advice = "Each run of this command is a new rewind: raise the limit before the next one.";
-    let response = response.map_err(|error| with_advice(error, "queue_full", advice))?;
-    let restored = output::count(decode::<Rewound>(&response)?.rewound, "event");
-    out.done(&format!("{restored} restored to {name}"), &response)
-}
-
-async fn retry(client: &mut Client, out: Output, name: &str, sequence: Option<u64>) -> Result<()> {
     let body = Fields::default().with("sequence", sequence);
     let response = client.post(endpoint(name).then("retry"), &body).await?;
 

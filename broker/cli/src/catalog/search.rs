@@ -31,10 +31,10 @@ pub(crate) struct Conditions {
     keys: Option<Vec<String>>,
     /// Only events that arrived at or after this time, such as 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME", value_parser = crate::input::values::time())]
-    from_time: Option<String>,
+    pub(super) from_time: Option<String>,
     /// Only events that arrived before this time
     #[arg(long, value_name = "TIME", value_parser = crate::input::values::time())]
-    to_time: Option<String>,
+    pub(super) to_time: Option<String>,
 }
 
 impl Conditions {

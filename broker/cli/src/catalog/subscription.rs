@@ -212,7 +212,7 @@ enum Absence {
 #[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum OnFailure {
-    /// Park the event with its error until it is redriven
+    /// Park the event with its error until it is retried
     Park,
     /// Drop the event for this subscription
     Skip,

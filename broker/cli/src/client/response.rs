@@ -321,8 +321,10 @@ pub(crate) struct PublishResult {
 pub(crate) struct Decision<T> {
     pub(crate) topic: Option<String>,
     pub(crate) name: Option<String>,
+    pub(crate) version: Option<u64>,
     pub(crate) outcome: String,
     pub(crate) to: Vec<T>,
+    pub(crate) fuel: Option<u64>,
     pub(crate) plugin: Option<String>,
     pub(crate) config_digest: Option<String>,
     /// The lookups that its stages pinned, as `NAME@VERSION`.

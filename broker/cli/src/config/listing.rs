@@ -231,6 +231,7 @@ fn is_shown_default(field: &str, value: &Value) -> bool {
     match field {
         "content_deduplication" => *value == false,
         "rewind_seconds" => *value == 0,
+        "history" => *value == true,
         _ => false,
     }
 }

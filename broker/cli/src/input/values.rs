@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::str::FromStr;
 
-use clap::Args;
 use clap::builder::{StringValueParser, TypedValueParser};
+use clap::{Args, ValueEnum};
 use millrace_trust::text::{self, BOM};
 use serde::Serialize;
 use serde_json::Value;
@@ -100,6 +100,16 @@ fn time_ago(text: &str) -> Option<String> {
     })?;
     let then = (jiff::Timestamp::now().as_millisecond() - age_ms).max(0);
     Some(jiff::Timestamp::from_millisecond(then).ok()?.to_string())
+}
+
+/// How a repair treats an event that another admission has stored.
+#[derive(Clone, Copy, Debug, Serialize, ValueEnum)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Admission {
+    /// Route what that admission makes of the stored event; pseudonyms are made twice
+    Rerun,
+    /// Route the stored event; redactions that were added since are skipped
+    Skip,
 }
 
 /// A plugin's version, written `NAME@VERSION`.

@@ -63,14 +63,15 @@ pub(crate) async fn note_remaining(client: &mut Client, on: &Subscription) {
             "{}{} still parked; `{}` delivers parked events",
             if count < COUNTED_MAX { "" } else { "at least " },
             output::count(count, "event"),
-            client.hints.command("parked redrive", &[&operand])
+            client.hints.command("retry", &[&operand])
         ));
     }
 }
 
 /// The options that select parked events by their cause.
 #[derive(Debug, Default, Args, Serialize)]
-struct Selection {
+#[group(id = "parked_selection")]
+pub(crate) struct Selection {
     /// Only events parked with this error code
     #[arg(long, value_name = "CODE")]
     code: Option<String>,
@@ -80,7 +81,7 @@ struct Selection {
 }
 
 impl Selection {
-    fn is_given(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         self.code.is_some() || self.plugin.is_some()
     }
 
@@ -127,17 +128,17 @@ pub(crate) struct ListArgs {
 pub(crate) struct RedriveArgs {
     /// Subscription, such as orders/route
     #[arg(value_name = "TOPIC/SUBSCRIPTION")]
-    on: Subscription,
+    pub(crate) on: Subscription,
     /// Sequence numbers of the events, from `parked list` [default: all]
-    sequences: Vec<u64>,
+    pub(crate) sequences: Vec<u64>,
     /// Maximum number of events, up to 1000 [default: all]
     #[arg(long, value_name = "N")]
-    max: Option<u64>,
+    pub(crate) max: Option<u64>,
     /// Only events after this sequence number, to skip those that keep failing
     #[arg(long, value_name = "SEQUENCE")]
-    after: Option<u64>,
+    pub(crate) after: Option<u64>,
     #[command(flatten)]
-    selection: Selection,
+    pub(crate) selection: Selection,
 }
 
 #[derive(Debug, Args)]
@@ -172,7 +173,7 @@ pub(crate) enum DeprecatedVerb {
         #[arg(long, value_name = "SEQUENCE")]
         after: Option<String>,
     },
-    /// Deprecated: use `millrace parked redrive TOPIC/SUBSCRIPTION`
+    /// Deprecated: use `millrace retry TOPIC/SUBSCRIPTION`
     #[command(hide = true)]
     Redrive {
         /// Name of the topic
@@ -276,7 +277,7 @@ struct Purged {
 }
 
 impl RedriveArgs {
-    async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
+    pub(crate) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
         let body = self.selection.body(&self.sequences);
         let mut body = body.with("max", self.max).with("after", self.after);
         let endpoint = || self.on.endpoint("parked").then("redrive");

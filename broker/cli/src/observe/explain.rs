@@ -5,6 +5,7 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::timeline::{Timeline, dead_letter_reason, outcome_word};
 use crate::client::response::{Decision, Page, Published, decode};
 use crate::client::{Client, ClientArgs, Endpoint};
 use crate::failure::{self, Problem};
@@ -22,16 +23,28 @@ pub struct ExplainArgs {
     #[arg(long)]
     id: bool,
     #[command(flatten)]
+    detail: Detail,
+    #[command(flatten)]
     client: ClientArgs,
 }
 
-const COLUMNS: [&str; 7] = [
+/// How much of an explanation is printed.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct Detail {
+    /// Also show the digests of the plugins' configurations, and their instruction counts
+    #[arg(long)]
+    details: bool,
+}
+
+const COLUMNS: [&str; 9] = [
     "name",
+    "version",
     "outcome",
     "to",
     "plugin",
     "lookups",
     "config_digest",
+    "instructions",
     "reason",
 ];
 
@@ -41,6 +54,8 @@ pub(crate) struct Explanation {
     accepted_at: String,
     #[serde(default)]
     subscriptions: Vec<Decision<Location>>,
+    #[serde(default)]
+    timelines: Vec<Timeline>,
     change: Option<RoutedBy>,
     #[serde(default)]
     unknown: Unknowns,
@@ -56,7 +71,8 @@ impl Explanation {
     pub(crate) fn footnotes(&self) -> Vec<&'static str> {
         let mut footnotes = Vec::new();
         for place in self.subscriptions.iter().flat_map(|decision| &decision.to) {
-            if place.state.as_deref() == Some("gone") && place.moved_to.is_none() {
+            let is_gone = place.state.as_deref() == Some("gone") && place.moved_to.is_none();
+            if is_gone && !self.accounts_for(place) {
                 footnotes.push(GONE);
             }
             if place.search_incomplete {
@@ -64,6 +80,27 @@ impl Explanation {
             }
         }
         footnotes
+    }
+
+    /// Returns whether a timeline says what became of a delivery.
+    fn accounts_for(&self, place: &Location) -> bool {
+        let mut timelines = self.timelines.iter();
+        timelines
+            .any(|timeline| Some(&timeline.queue) == place.queue.as_ref() && timeline.is_known())
+    }
+
+    /// Formats a destination, with the last exit of its message in place of `gone` or `carried`.
+    fn describe(&self, place: &Location) -> String {
+        let has_left = matches!(place.state.as_deref(), Some("gone" | "carried"));
+        if !has_left || place.moved_to.is_some() || !self.accounts_for(place) {
+            return describe(place);
+        }
+
+        let queue = place.queue.as_deref().unwrap_or_default();
+        match place.exits.last() {
+            Some(exit) => format!("{queue} ({})", outcome_word(&exit.outcome)),
+            None => queue.to_owned(),
+        }
     }
 }
 
@@ -99,6 +136,13 @@ struct Location {
     dead_letter: Option<DeadLetter>,
     #[serde(default)]
     search_incomplete: bool,
+    #[serde(default)]
+    exits: Vec<Exit>,
+}
+
+#[derive(Deserialize)]
+struct Exit {
+    outcome: String,
 }
 
 #[derive(Deserialize)]
@@ -114,7 +158,8 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     if out.is_json() {
         return out.event_object(&response);
     }
-    print_explanation(out, &args.topic, sequence, &decode(&response.view())?)
+    let explanation = decode(&response.view())?;
+    print_explanation(out, (&args.topic, sequence), &explanation, args.detail)
 }
 
 /// Returns the event's sequence and its explanation. A number is tried as a sequence first, and
@@ -149,9 +194,9 @@ pub(crate) fn endpoint(topic: &str, sequence: u64) -> Endpoint {
 
 pub(crate) fn print_explanation(
     out: Output,
-    topic: &str,
-    sequence: u64,
+    (topic, sequence): (&str, u64),
     explanation: &Explanation,
+    detail: Detail,
 ) -> Result<()> {
     let id = &explanation.event.id;
     let at = &explanation.accepted_at;
@@ -171,41 +216,47 @@ pub(crate) fn print_explanation(
         out.done(&line, &Value::Null)?;
     }
 
-    let rows = explanation.subscriptions.iter().map(|decision| {
-        let name = match (&decision.topic, &decision.name) {
-            (Some(topic), Some(name)) => Some(format!("{topic}/{name}")),
-            (_, name) => name.clone(),
-        };
-        let to = Vec::from_iter(decision.to.iter().map(describe));
-        json!({
-            "name": name, "outcome": decision.outcome, "to": to, "plugin": decision.plugin,
-            "reason": decision.reason, "config_digest": decision.config_digest,
-            "lookups": decision.lookups,
-        })
-    });
-    let mut columns = COLUMNS.to_vec();
-    let mut decisions = explanation.subscriptions.iter();
-    if decisions.all(|decision| decision.config_digest.is_none()) {
-        columns.retain(|column| *column != "config_digest");
+    print_decisions(out, explanation, detail)?;
+    for timeline in &explanation.timelines {
+        out.done(&timeline.text(), &Value::Null)?;
     }
-    if explanation
-        .subscriptions
-        .iter()
-        .all(|decision| decision.lookups.is_empty())
-    {
-        columns.retain(|column| *column != "lookups");
-    }
-    out.items(
-        &json!({ "items": Value::from_iter(rows) }),
-        &columns,
-        "the topic had no subscriptions for this event, or you lack `subscription:get` on them",
-    )?;
+
     let lines = explanation
         .subscriptions
         .iter()
         .flat_map(|decision| &decision.log);
     let text: String = lines.map(|line| log_line::format(line) + "\n").collect();
     output::write(text.as_bytes())
+}
+
+/// Prints a row for each subscription.
+fn print_decisions(out: Output, explanation: &Explanation, detail: Detail) -> Result<()> {
+    let rows = Vec::from_iter(explanation.subscriptions.iter().map(|decision| {
+        let name = match (&decision.topic, &decision.name) {
+            (Some(topic), Some(name)) => Some(format!("{topic}/{name}")),
+            (_, name) => name.clone(),
+        };
+        let to = Vec::from_iter(decision.to.iter().map(|place| explanation.describe(place)));
+        let lookups = (!decision.lookups.is_empty()).then_some(&decision.lookups);
+        json!({
+            "name": name, "version": decision.version, "outcome": decision.outcome, "to": to,
+            "plugin": decision.plugin, "reason": decision.reason, "lookups": lookups,
+            "config_digest": decision.config_digest, "instructions": decision.fuel,
+        })
+    }));
+
+    let is_used = |column: &str| rows.iter().any(|row| !row[column].is_null());
+    let mut columns = COLUMNS.to_vec();
+    columns.retain(|column| match *column {
+        "config_digest" | "instructions" => detail.details && is_used(column),
+        "version" | "lookups" => is_used(column),
+        _ => true,
+    });
+    out.items(
+        &json!({ "items": rows }),
+        &columns,
+        "the topic had no subscriptions for this event, or you lack `subscription:get` on them",
+    )
 }
 
 /// Finds the sequence of the newest event with this id. Each request searches only a part of the
@@ -243,12 +294,8 @@ fn describe(location: &Location) -> String {
         let Some(letter) = &current.dead_letter else {
             return describe(current) + caveat;
         };
-        let why = match (&letter.detail, letter.reason.as_str()) {
-            (Some(detail), _) => detail.as_str(),
-            (None, "receives") => "too many receives",
-            (None, "overflow") => "its queue was full",
-            (None, reason) => reason,
-        };
+        let why = letter.detail.as_deref();
+        let why = why.unwrap_or(dead_letter_reason(&letter.reason));
         return format!("a dead letter in {}: {why}{caveat}", describe(current));
     }
 

@@ -26,8 +26,8 @@ const GROUPS: [Group; 5] = [
     },
     Group {
         title: "Events",
-        explained: "publish receive find explain parked",
-        named: "send ack nack reject extend release",
+        explained: "publish receive find explain resend retry",
+        named: "parked send ack nack reject extend release",
     },
     Group {
         title: RESOURCES,
@@ -44,6 +44,15 @@ const GROUPS: [Group; 5] = [
         explained: "login user",
         named: "key policy account team collaborator audit cert whoami logout",
     },
+];
+
+/// The commands that `redo`, `resend` and `retry` have succeeded. Only the reference lists them.
+const SUCCEEDED: [(&str, &str); 5] = [
+    ("queue", "retry"),
+    ("queue", "redrive"),
+    ("queue", "rewind"),
+    ("parked", "redrive"),
+    ("plugin", "redo"),
 ];
 
 /// What a newcomer does first.
@@ -88,6 +97,24 @@ pub(super) fn grouped(command: Command) -> Command {
 
     let _ = write!(template, "\n{FIRST_STEPS}");
     command.help_template(StyledStr::from(template))
+}
+
+/// The same command, whose help lists only the present words for "again".
+pub(super) fn without_succeeded(mut command: Command) -> Command {
+    for (parent, name) in SUCCEEDED {
+        command = command.mut_subcommand(parent, |parent| {
+            parent.mut_subcommand(name, |older| older.hide(true))
+        });
+    }
+
+    command.mut_subcommand("queue", |queue| {
+        queue.mut_subcommand("dead-letters", |letters| {
+            letters.mut_args(|option| match option.get_long() {
+                Some("redrive" | "to") => option.hide(true),
+                _ => option,
+            })
+        })
+    })
 }
 
 fn about(command: &Command, name: &str) -> String {

@@ -276,10 +276,8 @@ const COMMANDS: &[(&[&str], &str)] = &[
         "clear empty flush truncate purge purge-queue",
     ),
     (&["queue peek", "peek", "events"], "browse peek look tail"),
-    (
-        &["queue redrive", "redrive"],
-        "replay retry redrive start-message-move-task",
-    ),
+    (&["retry"], "redrive start-message-move-task"),
+    (&["resend"], "replay rewind redeliver seek"),
     (&["explain"], "dry-run simulate try"),
 ];
 
@@ -400,7 +398,7 @@ fn flag_tip(command: &Command, word: &str) -> Option<String> {
             .get_arguments()
             .any(|argument| argument.get_long() == Some("to"))
     {
-        return Some("'millrace queue dead-letters --redrive' moves a selection".to_owned());
+        return Some("'millrace retry QUEUE --dead' moves a selection".to_owned());
     }
 
     suggestions(FLAGS, word).find_map(|meant| suggest_argument(command, meant))

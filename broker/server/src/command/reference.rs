@@ -9,7 +9,7 @@ use clap::{Arg, Command};
 use millrace_cli::output::wrapped;
 use millrace_gateway::{CODES, Code, REASONS};
 
-use super::definition;
+use super::whole_definition;
 use crate::code::{FOUND, place};
 
 /// Ends what people write on a page.
@@ -30,7 +30,7 @@ fn compare(page: &str, made: &str) {
 
 #[test]
 fn every_command_is_on_its_page() {
-    let mut program = definition();
+    let mut program = whole_definition();
     program.build();
     let mut made = String::new();
     for command in shown(&program) {
@@ -41,7 +41,7 @@ fn every_command_is_on_its_page() {
 
 #[test]
 fn every_setting_is_on_its_page() {
-    let mut program = definition();
+    let mut program = whole_definition();
     program.build();
     let serve = program.find_subcommand("serve").expect("a command");
     let mut made = String::new();

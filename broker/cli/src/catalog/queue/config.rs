@@ -112,9 +112,12 @@ pub(crate) struct QueueConfig {
     /// Queues that may use this one as their dead-letter queue [default: all]
     #[arg(long, value_name = "QUEUE,…", value_delimiter = ',')]
     dead_letter_sources: Option<Vec<String>>,
-    /// Time to retain acknowledged events for `queue rewind`, in seconds [default: 0]
+    /// Time to retain acknowledged events for `resend --kept`, in seconds [default: 0]
     #[arg(long, value_name = "S")]
     rewind_seconds: Option<u64>,
+    /// Record how and when each event leaves the queue [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    history: Option<bool>,
     /// Enable transactions; the producer is queried about any that stay open for this many seconds
     #[arg(long, value_name = "S")]
     #[serde(skip)]
@@ -157,6 +160,7 @@ impl Resource for QueueConfig {
             "dead_letter",
             "dead_letter_sources",
             "rewind_seconds",
+            "history",
             "transactions",
             "push",
             "labels",

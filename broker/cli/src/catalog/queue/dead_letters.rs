@@ -2,7 +2,7 @@
 //! selection.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, stderr, stdin};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -29,13 +29,12 @@ pub(super) const COLUMNS: [&str; 8] = [
     "event/data",
 ];
 
+/// The options that select dead letters.
 #[derive(Debug, Args)]
-pub(crate) struct DeadLetterArgs {
-    /// Name of the dead-letter queue
-    name: String,
-    /// Only those from this queue
+pub(crate) struct Selection {
+    /// Only dead letters from this queue
     #[arg(long, value_name = "QUEUE")]
-    source: Option<String>,
+    pub(crate) source: Option<String>,
     /// Only those with this reason
     #[arg(long, value_parser = ["receives", "rejected", "expired", "overflow"])]
     reason: Option<String>,
@@ -44,12 +43,41 @@ pub(crate) struct DeadLetterArgs {
     detail: Option<String>,
     /// Only those with these sequence numbers
     #[arg(long, value_name = "N", value_delimiter = ',')]
-    sequence: Option<Vec<u64>>,
+    pub(crate) sequence: Option<Vec<u64>>,
     /// Only those up to this sequence number; a count prints it, so that a repair spares newer ones
     #[arg(long, value_name = "N")]
     to_sequence: Option<u64>,
     #[command(flatten)]
     conditions: Conditions,
+}
+
+impl Selection {
+    pub(crate) fn is_given(&self) -> bool {
+        self.to_sequence.is_some()
+            || self.sequence.is_some()
+            || self.source.is_some()
+            || self.reason.is_some()
+            || self.detail.is_some()
+            || !self.conditions.fields().0.is_empty()
+    }
+
+    fn body(&self, to_sequence: Option<u64>) -> Fields {
+        let letters = Fields::default()
+            .with("queue", self.source.as_ref())
+            .with("reason", self.reason.as_ref())
+            .with("detail", self.detail.as_ref())
+            .with("sequences", self.sequence.as_ref())
+            .with("to_sequence", to_sequence);
+        self.conditions.fields().with("dead_letter", Some(letters))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DeadLetterArgs {
+    /// Name of the dead-letter queue
+    name: String,
+    #[command(flatten)]
+    selection: Selection,
     /// Move the selected dead letters back to their source queues
     #[arg(long)]
     redrive: bool,
@@ -87,12 +115,25 @@ struct Processed {
 }
 
 impl DeadLetterArgs {
-    pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
+    /// Moves the selected dead letters of the queue `name` to their sources, or to `to`.
+    pub(crate) fn redriving(name: String, selection: Selection, to: Option<String>) -> Self {
+        Self {
+            name,
+            selection,
+            redrive: true,
+            to,
+            delete: false,
+            yes: false,
+        }
+    }
+
+    pub(crate) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
         let mut causes = BTreeMap::<_, u64>::new();
         let mut last = None;
         let mut exhausted_pushes = 0;
         let mut scan = self.scan("count", "counting");
-        while let Some(page) = scan.next(client, self.body(self.to_sequence)).await? {
+        let body = || self.selection.body(self.selection.to_sequence);
+        while let Some(page) = scan.next(client, body()).await? {
             let counts: Counts = decode(&page.view())?;
             last = last.max(counts.last_sequence);
             exhausted_pushes += counts.exhausted_pushes;
@@ -132,7 +173,7 @@ impl DeadLetterArgs {
             && !out.is_json()
         {
             let hint = format!(
-                "add `--to-sequence {last}` to --redrive or --delete these and no newer ones"
+                "add `--to-sequence {last}` to `retry --dead` or to --delete these and no newer ones"
             );
             out.done(&hint, &Value::Null)?;
         }
@@ -142,14 +183,8 @@ impl DeadLetterArgs {
     /// Asks for confirmation before all dead letters are deleted. Scripts have no terminal, and are
     /// not asked.
     fn confirm(&self, total: u64) -> Result<()> {
-        let has_selection = self.to_sequence.is_some()
-            || self.sequence.is_some()
-            || self.source.is_some()
-            || self.reason.is_some()
-            || self.detail.is_some()
-            || !self.conditions.fields().0.is_empty();
         let is_interactive = stdin().is_terminal() && stderr().is_terminal();
-        let deletes_all = self.delete && !has_selection && total > 0;
+        let deletes_all = self.delete && !self.selection.is_given() && total > 0;
         if !deletes_all || self.yes || !is_interactive {
             return Ok(());
         }
@@ -179,7 +214,7 @@ impl DeadLetterArgs {
         let mut processed = 0;
         let mut skipped = 0;
         let repairing = async {
-            let body = || self.body(Some(last)).with("to", self.to.as_ref());
+            let body = || self.selection.body(Some(last)).with("to", self.to.as_ref());
             while let Some(page) = scan.next(client, body()).await? {
                 let step: Processed = decode(&page.view())?;
                 processed += step.processed;
@@ -216,16 +251,16 @@ impl DeadLetterArgs {
         let endpoint = super::endpoint(&self.name).then("dead-letters").then(route);
         Scan::new(endpoint, None, verb)
     }
+}
 
-    fn body(&self, to_sequence: Option<u64>) -> Fields {
-        let selection = Fields::default()
-            .with("queue", self.source.as_ref())
-            .with("reason", self.reason.as_ref())
-            .with("detail", self.detail.as_ref())
-            .with("sequences", self.sequence.as_ref())
-            .with("to_sequence", to_sequence);
-        self.conditions
-            .fields()
-            .with("dead_letter", Some(selection))
+/// Returns the source queues of the dead letters in the queue `name`.
+pub(crate) async fn sources(client: &mut Client, name: &str) -> Result<BTreeSet<String>> {
+    let endpoint = super::endpoint(name).then("dead-letters").then("count");
+    let mut scan = Scan::new(endpoint, None, "counting");
+    let mut sources = BTreeSet::new();
+    while let Some(page) = scan.next(client, Fields::default()).await? {
+        let counts: Counts = decode(&page.view())?;
+        sources.extend(counts.items.into_iter().map(|cause| cause.queue));
     }
+    Ok(sources)
 }

@@ -19,19 +19,19 @@ const STEP_MAX: u64 = 1_000;
 #[derive(Debug, Args)]
 pub(crate) struct RedriveArgs {
     /// Name of the dead-letter queue
-    name: String,
+    pub(crate) name: String,
     /// Move the events to this queue instead of their source queues
     #[arg(long, value_name = "QUEUE")]
-    to: Option<String>,
+    pub(crate) to: Option<String>,
     /// Maximum number of events [default: all]
     #[arg(long, value_name = "N")]
-    max: Option<u64>,
+    pub(crate) max: Option<u64>,
     /// Maximum events per second; the redrive continues if you interrupt this command
     #[arg(long, value_name = "N")]
-    per_second: Option<u32>,
+    pub(crate) per_second: Option<u32>,
     /// Cancel the running redrive with this ID
     #[arg(long, value_name = "ID", conflicts_with_all = ["to", "max", "per_second"])]
-    cancel: Option<u64>,
+    pub(crate) cancel: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -40,7 +40,7 @@ struct Moved {
 }
 
 impl RedriveArgs {
-    pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
+    pub(crate) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
         if let Some(id) = self.cancel {
             let endpoint = self.tasks().then(&id.to_string());
             let stopped = client.delete(endpoint).await?;
@@ -133,9 +133,9 @@ impl RedriveArgs {
         }
         let started = started?;
         let Task { id, .. } = decode(&started)?;
-        let cancel = format!("queue redrive --cancel {id}");
+        let cancel = format!("retry --dead --cancel {id}");
         failure::note(&format!(
-            "redrive {id} continues if you interrupt this command; `{}` stops it",
+            "retry {id} continues if you interrupt this command; `{}` stops it",
             client.hints.command(&cancel, &[&self.name])
         ));
         let wait = Wait {

@@ -5,27 +5,21 @@ mod older;
 mod results;
 mod subject;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
-use clap::{Args, ValueEnum};
-use serde::{Deserialize, Serialize};
+use anyhow::{Result, anyhow};
+use clap::Args;
 use serde_json::{Value, json};
 
 use self::results::Results;
 use self::subject::Subject;
+use crate::client::repair::{Stepping, Sums};
 use crate::client::response::decode;
 use crate::client::{Client, ClientArgs, Endpoint};
 use crate::config::key::in_account;
-use crate::config::project::item::Exit;
-use crate::failure::{self, Problem};
-use crate::input::values::Start;
+use crate::failure;
+use crate::input::values::{Admission, Start};
 use crate::output::{self, Output};
-
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Without a terminal, a long redo reports its progress this often.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -90,25 +84,6 @@ pub(crate) struct RedoArgs {
     wait: u64,
     #[command(flatten)]
     client: ClientArgs,
-}
-
-#[derive(Clone, Copy, Debug, Serialize, ValueEnum)]
-#[serde(rename_all = "snake_case")]
-enum Admission {
-    /// Route what that admission makes of the stored event; pseudonyms are made twice
-    Rerun,
-    /// Route the stored event; redactions that were added since are skipped
-    Skip,
-}
-
-#[derive(Deserialize)]
-struct Step {
-    next: Option<String>,
-    total: u64,
-    processed: u64,
-    obstacle: Option<String>,
-    #[serde(flatten)]
-    results: Results,
 }
 
 impl RedoArgs {
@@ -210,88 +185,44 @@ impl RedoArgs {
         &self,
         client: &mut Client,
         endpoint: &Endpoint,
-        mut body: Value,
+        body: Value,
         results: &mut Results,
     ) -> Result<()> {
-        let bar = output::progress(0, "events", "redoing");
-        let mut advanced_at = Instant::now();
-        let mut reported_at = Instant::now();
-        let mut announced = None;
-
-        loop {
-            let began = Instant::now();
-            let obstacle = match client.post(endpoint.clone(), &body).await {
-                Ok(response) => {
-                    let step: Step = decode(&response)?;
-                    let pause = self.pause_after(step.results.changed);
-                    results.add(step.results);
-                    bar.inc_length(step.total);
-                    bar.inc(step.processed);
-
-                    let Some(next) = step.next else {
-                        bar.finish_and_clear();
-                        return Ok(());
-                    };
-                    if bar.is_hidden() && reported_at.elapsed() >= PROGRESS_INTERVAL {
-                        reported_at = Instant::now();
-                        let total = bar.length().unwrap_or_default();
-                        failure::note(&format!("read {} of {total} events", bar.position()));
-                    }
-                    tokio::time::sleep(pause.saturating_sub(began.elapsed())).await;
-                    if step.processed > 0 {
-                        advanced_at = Instant::now();
-                    }
-                    body["after"] = json!(next);
-                    step.obstacle
-                }
-                Err(error) => Some(obstacle_in(error, &body, results)?),
-            };
-
-            let Some(obstacle) = obstacle else { continue };
-            if advanced_at.elapsed() >= Duration::from_secs(self.wait) {
-                return Err(Exit::Running.error(format!(
-                    "the redo is not finished: {obstacle}\n  Repeat the command to go on."
-                )));
-            }
-            if announced.as_ref() != Some(&obstacle) {
-                bar.suspend(|| failure::note(&format!("waiting: {obstacle}")));
-                announced = Some(obstacle);
-            }
-            tokio::time::sleep(RETRY_INTERVAL).await;
-        }
-    }
-
-    /// Returns how long a step must take that has corrected so many events.
-    fn pause_after(&self, changed: u64) -> Duration {
-        match self.per_second {
-            Some(rate) if !self.dry_run => Duration::from_millis(changed * 1_000 / u64::from(rate)),
-            _ => Duration::ZERO,
-        }
+        let stepping = Stepping {
+            verb: "redoing",
+            per_second: if self.dry_run { None } else { self.per_second },
+            patience: Duration::from_secs(self.wait),
+        };
+        stepping.run(client, endpoint, body, results).await
     }
 }
 
-/// Returns why a failed request is repeated after a pause.
-fn obstacle_in(error: anyhow::Error, body: &Value, results: &mut Results) -> Result<String> {
-    let has_begun = body.get("after").is_some();
-    let status = error
-        .downcast_ref::<Problem>()
-        .map(|problem| problem.status);
-    if status == Some(429) || failure::has_code(&error, "overloaded") {
-        return Ok(error.to_string());
-    }
-    if failure::is_transient(&error) && (status.is_some() || has_begun) {
-        results.lost_responses += 1;
-        return Ok(error.to_string());
+impl Sums for Results {
+    fn add_step(&mut self, response: &Value) -> Result<u64> {
+        let step: Self = decode(response)?;
+        let changed = step.changed;
+        self.add(step);
+        Ok(changed)
     }
 
-    if failure::has_code(&error, "not_found") {
-        bail!("the broker is too old for this redo: use `millrace plugin redo` instead");
+    fn add_lost_response(&mut self) {
+        self.lost_responses += 1;
     }
-    if has_begun && failure::has_code(&error, "unknown_field") {
-        bail!(
-            "the redo has reached a node of an earlier release. {}",
-            older::ADVICE
-        );
+
+    fn explain(&self, error: anyhow::Error, has_begun: bool) -> anyhow::Error {
+        if failure::has_code(&error, "not_found") {
+            return anyhow!(
+                "the broker is too old for this redo: use `millrace plugin redo` instead"
+            );
+        }
+        if has_begun && failure::has_code(&error, "unknown_field") {
+            let advice = older::ADVICE;
+            return anyhow!("the redo has reached a node of an earlier release. {advice}");
+        }
+        error
     }
-    Err(error)
+
+    fn unfinished(&self, obstacle: &str) -> String {
+        format!("the redo is not finished: {obstacle}\n  Repeat the command to go on.")
+    }
 }
