@@ -106,6 +106,8 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("redrive", &["queue:redrive queue/work"]),
     ("search_topic", &["topic:peek topic/orders"]),
     ("search_queue", &["queue:peek queue/work"]),
+    ("list_exits", &["queue:peek queue/work"]),
+    ("resend", &["queue:redrive queue/work"]),
     ("count_dead_letters", &["queue:peek queue/work"]),
     ("redrive_dead_letters", &["queue:redrive queue/work", "queue:peek queue/work"]),
     ("purge_dead_letters", &["queue:purge queue/work", "queue:peek queue/work"]),

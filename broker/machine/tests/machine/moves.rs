@@ -386,6 +386,7 @@ impl Run {
             since: Timestamp(self.all.at.0 - ago),
             from: 0,
             until: None,
+            before: None,
         });
         if let Some(outcome) = self.run(queue, Proposal::bare(command.clone())) {
             assert_eq!(outcome, self.naive.run(self.all.at, &command, &[]));

@@ -106,6 +106,8 @@ impl Naive {
             | Command::StageState(_)
             | Command::CorrectEvents(_)
             | Command::Withhold(_)
+            | Command::Retract(_)
+            | Command::DropHistory
             | Command::Migrate(_)
             | Command::StartRedo(_)
             | Command::StopRedo(_)
@@ -350,10 +352,10 @@ impl Naive {
             queue.set(sequence, State::Taken);
             let entry = queue.entry(sequence).clone();
             if moves(self, &entry) {
-                self.queues
-                    .get_mut(&redrive.queue)
-                    .unwrap()
-                    .remove(sequence, Exit::Redriven);
+                self.queues.get_mut(&redrive.queue).unwrap().remove(
+                    sequence,
+                    Exit::Redriven(redrive.to.unwrap_or(redrive.queue)),
+                );
                 moved += 1;
             } else {
                 stay.push(sequence);

@@ -314,6 +314,7 @@ impl Run {
                 since: Timestamp(self.at.0 - ago),
                 from,
                 until: None,
+                before: None,
             }),
             Op::StartRedrive(queue, to, per_second) => Command::StartRedrive(StartRedrive {
                 queue: self.queues[&queue],

@@ -2,6 +2,7 @@
 
 use millrace_model::log::command::Adopt;
 use millrace_model::log::query::{EventsWanted, States};
+use millrace_model::messaging::exit::{ExitFilter, ExitPosition};
 use millrace_model::messaging::state::StateSelection;
 use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::{
@@ -252,6 +253,12 @@ impl Script {
             "decisions" => Query::Decisions {
                 topic: TopicId(line.id(0)),
                 sequence: line.word(1).parse().unwrap(),
+            },
+            "history" => Query::Exits {
+                queue: QueueId(line.id(0)),
+                from: ExitPosition::default(),
+                filter: ExitFilter::default(),
+                limit,
             },
             "delays" => Query::Delays {
                 topic: TopicId(line.id(0)),

@@ -14,8 +14,8 @@ use millrace_model::config::plugin::{Description, World};
 use millrace_model::document::JsonDocument;
 use millrace_model::log::command::{
     CatalogCommand, Close, CloseIf, Deduplication, Delivered, Discard, EndTransaction, Expect,
-    Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, RemoteTargets, RetryNow,
-    Rewind, Send, SettleVerb, Settlement, StartRedrive, StopRedrive, SyncTime,
+    Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, RemoteTargets, Retract,
+    RetryNow, Rewind, Send, SettleVerb, Settlement, StartRedrive, StopRedrive, SyncTime,
 };
 use millrace_model::rollout::deployment::{DeploymentDetails, OldState};
 use millrace_model::{
@@ -429,6 +429,7 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
             since: Timestamp(line.number("since").unwrap_or(0)),
             from: line.number("from").unwrap_or(0),
             until: None,
+            before: line.number("before").map(Timestamp),
         }),
         "retry" => Command::RetryNow(RetryNow {
             queue: queue(),
@@ -483,6 +484,11 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
         }),
         "confirm" => links::confirm(line),
         "tick" => Command::Tick,
+        "retract" => Command::Retract(Retract {
+            queue: queue(),
+            sequence: line.word(1).parse().unwrap(),
+        }),
+        "drop-history" => Command::DropHistory,
         "give-way" => cursors::give_way(line),
         _ => cursors::command(line, revision, &mut payloads)
             .or_else(|| redos::command(line, revision, &mut payloads))?,

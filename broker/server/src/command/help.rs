@@ -36,8 +36,8 @@ const GROUPS: [Group; 5] = [
     },
     Group {
         title: "Operate",
-        explained: "doctor top cluster backup",
-        named: "restore check import config bench error completions",
+        explained: "doctor cluster backup",
+        named: "top restore check import config bench error completions",
     },
     Group {
         title: "Access",

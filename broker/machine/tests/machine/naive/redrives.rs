@@ -124,7 +124,7 @@ impl Naive {
         }
         let (to, marks) = (to.unwrap(), entry.marks());
         let queue = self.queues.get_mut(&redrive.queue).unwrap();
-        queue.remove(entry.sequence, Exit::Redriven);
+        queue.remove(entry.sequence, Exit::Redriven(to));
         if let Some(group) = redrive.group {
             let to = OutboxTarget::entry(to, Some(0), marks, self.format.has(Feature::SafeRepairs));
             self.wait(group, entry.payload, to);

@@ -380,7 +380,7 @@ impl Naive {
         let queue = self.queues.get_mut(&id).unwrap();
         let name = queue.name.clone();
         let entry = queue.entry(sequence).clone();
-        queue.remove(sequence, Exit::DeadLettered);
+        queue.remove(sequence, Exit::DeadLettered(cause));
         let letter = DeadLetterOrigin {
             queue: id,
             name,

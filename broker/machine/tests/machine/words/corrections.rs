@@ -50,6 +50,7 @@ pub(crate) fn correct(line: &Line<'_>, group: &Group, format: FormatVersion) -> 
         elsewhere: line.elsewhere(),
         events,
         orders: format.has(Feature::Repairs).then(|| Vec::from_iter(order)),
+        later: Vec::new(),
     };
     let command = command.into();
     Proposal { command, payloads }
@@ -124,5 +125,6 @@ pub(super) fn note(line: &Line<'_>) -> CatalogCommand {
         change: line.number("id"),
         audited: line.option("by").map(|_| "topic/orders".to_owned()),
         queues: queues.collect(),
+        is_resend: false,
     }))
 }

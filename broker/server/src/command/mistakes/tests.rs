@@ -21,7 +21,7 @@ fn words_of_other_brokers_lead_to_ours() {
         ("millrace search q", "'millrace queue search'"),
         (
             "millrace queue redrive d --reason expired",
-            "dead-letters --redrive'",
+            "retry QUEUE --dead'",
         ),
         ("millrace receive q --wait-time-seconds=20", "'--wait'"),
         ("millrace receive q --visibility-timeout 5", "'--visibility"),
