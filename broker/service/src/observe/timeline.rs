@@ -5,7 +5,7 @@
 
 mod trail;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use millrace_model::auth::access::Resource;
 use millrace_model::catalog::{Queue, Topic};
 use millrace_model::log::query::{PeekedEntry, RetainedEventRef};
 use millrace_model::messaging::decision::RecordedStatus;
+use millrace_model::messaging::exit::ExitOutcome;
 use millrace_model::messaging::timeline::{HistoryGap, NamedExit, Timeline, TimelineStep};
 use millrace_model::{Catalog, Name, Origin, QueueId, Timestamp, TopicId};
 use tokio::time::Instant;
@@ -32,6 +33,8 @@ struct Deliveries {
     delivered_at: Option<Timestamp>,
     /// The time of each run.
     resends: BTreeMap<u64, Timestamp>,
+    /// Whether another queue's message of the event was redriven into this one.
+    has_foreign_copy: bool,
     trail: Trail,
 }
 
@@ -39,7 +42,9 @@ impl Deliveries {
     /// Whether the history shows that no message exists any more, so that none needs a search.
     fn have_all_left(&self) -> bool {
         // A full record forgets the copies from before a resend, and a rewind adds copies.
-        self.trail.final_exits >= self.count && self.resends.is_empty() && !self.trail.can_rewind
+        let may_have_more =
+            !self.resends.is_empty() || self.trail.can_rewind || self.has_foreign_copy;
+        self.trail.final_exits >= self.count && !may_have_more
     }
 
     fn is_for(&self, delivery: &DeliveryStatus) -> bool {
@@ -64,6 +69,9 @@ impl Observe<'_> {
             .read_exits(principal, (topic.id, *event), decisions)
             .await?;
         self.find_messages(principal, topic, page, decisions).await;
+        for deliveries in &by_queue {
+            confirm_resent_copy(deliveries, decisions);
+        }
 
         let timelines = by_queue.iter();
         Ok(timelines.map(|queue| timeline(queue, decisions)).collect())
@@ -107,6 +115,7 @@ impl Observe<'_> {
                     deliveries.trail = tracker.follow(&deliveries.queue, expected).await;
                 }
             }
+            follow_foreign_copies(&tracker, &mut by_queue).await;
             Ok(by_queue)
         });
         let by_queue = reading.await?;
@@ -148,6 +157,7 @@ impl Observe<'_> {
                         count: 0,
                         delivered_at: None,
                         resends: BTreeMap::new(),
+                        has_foreign_copy: false,
                         trail: Trail::default(),
                     });
                 }
@@ -164,6 +174,41 @@ impl Observe<'_> {
             }
         }
         by_queue
+    }
+}
+
+/// Reads the whole trail of each queue into which another queue's message was redriven. The exit of
+/// that copy may have been taken for the exit of the queue's own message.
+async fn follow_foreign_copies(tracker: &Tracker<'_>, by_queue: &mut [Deliveries]) {
+    let mut targets = BTreeSet::new();
+    for deliveries in &*by_queue {
+        let exits = deliveries.trail.exits.iter();
+        let redrives = exits.filter(|exit| exit.outcome == ExitOutcome::Redriven);
+        let names = redrives.filter_map(|exit| exit.to.clone());
+        targets.extend(names.filter(|name| *name != deliveries.queue.name));
+    }
+
+    for deliveries in by_queue {
+        if targets.contains(&deliveries.queue.name) {
+            deliveries.has_foreign_copy = true;
+            deliveries.trail = tracker.follow(&deliveries.queue, None).await;
+        }
+    }
+}
+
+/// The search ends at the first copy of a resent message, and doubts its result. Removes that doubt
+/// if all other copies are on record as having left.
+fn confirm_resent_copy(deliveries: &Deliveries, decisions: &mut [SubscriptionDecision]) {
+    let trail = &deliveries.trail;
+    let is_only_copy = trail.final_exits + 1 == deliveries.count && !trail.can_rewind;
+    if deliveries.resends.is_empty() || !is_only_copy || trail.gap.is_some() {
+        return;
+    }
+
+    for delivery in decisions.iter_mut().flat_map(|decision| &mut decision.to) {
+        if deliveries.is_for(delivery) && delivery.found.is_some() {
+            delivery.is_search_incomplete = false;
+        }
     }
 }
 
