@@ -4,6 +4,7 @@ pub(crate) mod alarms;
 pub(crate) mod explained;
 mod find;
 pub(crate) mod history;
+pub(crate) mod history_of_exits;
 pub(crate) mod incidents;
 pub(crate) mod mails;
 pub(crate) mod metrics;

@@ -7,5 +7,6 @@ pub(crate) mod guards;
 pub(crate) mod ignored_parts;
 mod previews;
 pub(crate) mod redos;
+mod resends;
 pub(crate) mod trials;
 pub(crate) mod versions;

@@ -1,0 +1,178 @@
+//! The record decides which events a resend sends, and the routing in force builds the messages.
+
+use millrace_tests::{Broker, Client};
+use serde_json::{Value, json};
+
+use super::{acked_orders, assert_arrivals, counts, place_mail, resend, set_up};
+use crate::observe::history_of_exits::{SOON, handle, lease, mark_time, route, row};
+use crate::scene::{
+    audit, await_counter, consume, counter, publish, queue, subscribe, three_groups, topic,
+};
+
+/// Sends the outputs of a jq rule to `mail`.
+fn route_through(broker: &Broker, rule: &str) {
+    route(
+        broker,
+        &format!("orders/s: {{jq: '{rule}', to: {{queue: mail}}}}"),
+    );
+}
+
+/// Acks exactly `count` messages of `mail`, and returns their data.
+#[track_caller]
+fn arrivals(client: &Client, count: usize) -> Value {
+    let messages = consume(client, "mail", count).into_iter();
+    Value::from_iter(messages.map(|message| message["event"]["data"].clone()))
+}
+
+#[test]
+fn a_resend_applies_a_newer_redaction_and_counts_what_is_no_longer_routed() {
+    let broker = Broker::start();
+    let client = broker.client();
+    route_through(&broker, "select(.n != 0)");
+    let selection = format!("--from-time {}", mark_time());
+    for data in [
+        json!({"n": 0}),
+        json!({"n": 1}),
+        json!({"n": 2, "card": "4111"}),
+        json!({"n": 3}),
+        json!({"n": 4}),
+    ] {
+        publish(&client, "orders", &data);
+    }
+    consume(&client, "mail", 4);
+
+    // The queue never got order 0, and `other` got none.
+    let rule = r#"select(.n != 3) | if .n == 4 then error("no") else del(.card) end"#;
+    let to_mail = format!("orders/s: {{jq: '{rule}', to: {{queue: mail}}}}");
+    route(
+        &broker,
+        &format!("{to_mail}, orders/new: {{to: {{queue: other}}}}"),
+    );
+    let report = resend(broker.url(), &selection);
+
+    let expected = "selected 4, sent 2, differing 1, not_routed 1, failed 1";
+    assert_eq!(counts(&report), expected);
+    assert_eq!(arrivals(&client, 2), json!([{"n": 1}, {"n": 2}]));
+    assert_eq!(counter(&client, "other", "ready"), 0);
+    let parked = client.read("/v1/topics/orders/subscriptions/s/parked");
+    assert_eq!(parked["items"], json!([]));
+}
+
+#[test]
+fn a_resend_sends_only_the_selected_pieces_of_a_split() {
+    let broker = Broker::start_with_one_group();
+    let client = broker.client();
+    route_through(&broker, ".[]");
+    let published_from = mark_time();
+    publish(&client, "orders", &json!([1, 2, 3, 4]));
+    handle(&client, "mail", "ack", 1);
+    let acked_from = mark_time();
+    let unsent = handle(&client, "mail", "ack", 2);
+    lease(&client, "mail", 1);
+
+    let report = resend(broker.url(), &format!("--acked-from {acked_from}"));
+    assert_eq!(counts(&report), "selected 2, sent 2");
+    let events =
+        |messages: &[Value]| Vec::from_iter(messages.iter().map(|message| row(message, "event")));
+    assert_eq!(events(&consume(&client, "mail", 2)), events(&unsent));
+
+    let report = resend(broker.url(), &format!("--from-time {published_from}"));
+    assert_eq!(report["waiting"], 1, "{report}");
+    assert_arrivals(&client, 1..4);
+}
+
+#[test]
+fn a_resend_of_pieces_in_another_group_doubles_none() {
+    let broker = three_groups();
+    let client = broker.client();
+    route_through(&broker, ".[]");
+    place_mail(&client, 2);
+    let start = mark_time();
+    publish(&client, "orders", &json!([1, 2]));
+    publish(&client, "orders", &json!([3, 4, 5]));
+    handle(&client, "mail", "ack", 3);
+    await_counter(&client, "mail", "ready", 2, SOON);
+
+    // The topic does not know the sequences there, so it leaves an event that is acked in part.
+    let report = resend(broker.url(), &format!("--acked-from {start}"));
+    assert_eq!(counts(&report), "selected 2, sent 2, unreplaced 1");
+    await_counter(&client, "mail", "ready", 4, SOON);
+
+    let report = resend(broker.url(), &format!("--from-time {start}"));
+    assert_eq!(counts(&report), "selected 5, sent 1, waiting 4");
+    assert_arrivals(&client, 1..6);
+}
+
+#[test]
+fn a_resend_covers_an_asynchronous_subscription_and_a_topic_behind_a_topic() {
+    let broker = Broker::start();
+    let client = broker.client();
+    for name in ["orders", "paid"] {
+        topic(&client, name);
+    }
+    queue(&client, "mail");
+    queue(&client, "other");
+    let onward = json!({"to": {"topic": "paid"}});
+    subscribe(&client, "orders", "on", &onward);
+    subscribe(&client, "paid", "other", &json!({"to": {"queue": "other"}}));
+    let asynchronous = json!({"run": "from_events", "to": {"queue": "mail"}});
+    subscribe(&client, "orders", "mail", &asynchronous);
+    let selection = acked_orders(&client, 0..5);
+    consume(&client, "other", 5);
+
+    assert_eq!(
+        counts(&resend(broker.url(), &selection)),
+        "selected 5, sent 5"
+    );
+    assert_arrivals(&client, 0..5);
+    assert_eq!(counter(&client, "other", "ready"), 0);
+
+    broker.cli("resend other").line(&selection).ok();
+    consume(&client, "other", 5);
+    assert_eq!(counter(&client, "mail", "ready"), 0);
+}
+
+#[test]
+fn a_resend_is_no_duplicate_for_a_queue_that_deduplicates() {
+    let broker = Broker::start();
+    let client = broker.client();
+    set_up(
+        &client,
+        &json!({"kind": "fifo", "content_deduplication": true}),
+    );
+    let selection = acked_orders(&client, 0..5);
+
+    assert_eq!(
+        counts(&resend(broker.url(), &selection)),
+        "selected 5, sent 5"
+    );
+    assert_arrivals(&client, 0..5);
+}
+
+#[test]
+fn a_redo_corrects_what_was_resent_under_a_mistaken_routing() {
+    for group in [1, 2] {
+        let mut broker = three_groups();
+        let client = broker.client();
+        route_through(&broker, "del(.card)");
+        place_mail(&client, group);
+        let selection = format!("--from-time {}", mark_time());
+        publish(&client, "orders", &json!({"n": 1, "card": "4111"}));
+        consume(&client, "mail", 1);
+
+        route_through(&broker, ".");
+        let report = resend(broker.url(), &selection);
+        assert_eq!(counts(&report), "selected 1, sent 1, differing 1");
+        await_counter(&client, "mail", "ready", 1, SOON);
+
+        broker.cli("rollback").ok();
+        let redone = broker.cli("redo 2 --output json").run().json();
+        assert_eq!(redone["changed"], 1, "{group}: {redone}");
+
+        // A later order arrives behind the correction.
+        publish(&client, "orders", &json!({"n": 2}));
+        await_counter(&client, "mail", "ready", 2, SOON);
+        assert_eq!(arrivals(&client, 2), json!([{"n": 1}, {"n": 2}]));
+        audit(&mut broker);
+    }
+}
