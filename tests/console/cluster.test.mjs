@@ -135,7 +135,7 @@ test('why did an event not arrive?', async () => {
     await page.keyboard.press('/')
     await page.keyboard.type(messages[0].id)
     await page.keyboard.press('Enter')
-    await shows('Routing of event 1')
+    await shows('What became of event 1')
     await shows('filtered out')
   })
 })

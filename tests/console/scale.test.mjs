@@ -65,7 +65,7 @@ test('the example of the README is built by clicking alone', async () => {
   await button('Publish').click()
   await dialog.locator('textarea').fill('{"id": 2, "total": 250, "name": "Bob"}')
   await dialog.getByRole('button', { name: 'Publish', exact: true }).click()
-  await dialog.getByRole('link', { name: /orders-large/ }).click()
+  await dialog.getByRole('link', { name: 'message 1 of orders-large' }).click()
   const data = await page.locator('main aside .data').textContent()
   assert.match(data.replaceAll(/\s/g, ''), /\{"id":2,"total":250\}/)
 })

@@ -7,7 +7,7 @@ import { gzipSync } from 'node:zlib'
 import { ask, close, open, server } from './browser.mjs'
 
 const FIRST_LOAD_BYTES_MAX = 60 * 1024
-const BUNDLE_BYTES_MAX = 220 * 1024
+const BUNDLE_BYTES_MAX = 230 * 1024
 /** The editor and the YAML writer, which load only where they are used. */
 const LIBRARIES = ['editor.js', 'lines.js']
 const LIBRARIES_BYTES_MAX = 130 * 1024
@@ -216,7 +216,7 @@ test('event data is sent, shown and sent again unchanged', async () => {
   await shows(data)
   await button('order.placed').click()
   assert.equal((await page.locator('.data pre').textContent()).replace(/\s/g, ''), data)
-  await button('Send again').click()
+  await button('Send a copy').click()
   assert.ok((await submitted('Send')).includes(`"data":${data}`))
   for (const [type, members] of [
     ['digits', '"datacontenttype":"text/plain","data":"12"'],
@@ -229,7 +229,7 @@ test('event data is sent, shown and sent again unchanged', async () => {
     await go('queues')
     await page.getByRole('link', { name: 'exact', exact: true }).click()
     await button(type).click()
-    await button('Send again').click()
+    await button('Send a copy').click()
     assert.ok((await submitted('Send')).includes(members), type)
   }
   await go('queues')
@@ -406,7 +406,7 @@ test('a name or the id of an event is found without the mouse', async () => {
   await page.keyboard.press('Control+k')
   await page.keyboard.type(items[0].event.id)
   await page.keyboard.press('Enter')
-  await shows('Routing of event 1')
+  await shows('What became of event 1')
 })
 
 test('the search box finds events by subject in all topics, and names those it cannot search', async () => {
@@ -429,7 +429,7 @@ test('the search box finds events by subject in all topics, and names those it c
   await shows('Not searched fully: brief')
   await page.getByRole('option', { name: /in-found-b/ }).waitFor()
   await page.getByRole('option', { name: /in-found-a/ }).click()
-  await shows('Routing of event 1')
+  await shows('What became of event 1')
 
   for (const topic of ['brief', 'found-a', 'found-b']) await ask('DELETE', `/v1/topics/${topic}`)
 })
@@ -465,6 +465,7 @@ const PAGES = [
   'topics/orders?progress=past',
   'queues',
   'queues/orders-eu',
+  'queues/orders-eu?tab=history',
   'queues/orders-eu?tab=ways',
   'queues/orders-eu?tab=settings',
   'changes',

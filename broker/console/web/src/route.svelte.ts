@@ -52,6 +52,12 @@ export function link(path: string[], query: Record<string, string> = {}): string
 export const lookupLink = (name?: string) =>
   link(['plugins'], { tab: 'lookups', ...(name && { lookup: name.split('@')[0]! }) })
 
+/** The link to a message that is still in its queue, or else to the queue. */
+export function messageLink(queue: string, sequence?: number): string {
+  if (!sequence) return link(['queues', queue])
+  return link(['queues', queue], { after: String(sequence - 1), message: String(sequence) })
+}
+
 /** Opens a page. */
 export function open(path: string[], query: Record<string, string> = {}) {
   location.hash = link(path, query)

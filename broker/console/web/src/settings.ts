@@ -22,6 +22,8 @@ export interface Field {
   applies?: (config: Config) => boolean
   /** The part of the configuration that this field turns on. */
   opens?: string
+  /** Whether a flag is on if the configuration lacks it. Only the other value is ever sent. */
+  isOnByDefault?: boolean
 }
 
 export type Config = Record<string, unknown>
@@ -55,6 +57,7 @@ export const QUEUE = {
     field('ttl_seconds', 'seconds', 'unlimited'),
     field('rewind_seconds', 'seconds', 0),
     field('idle_seconds', 'seconds', 'never'),
+    { ...field('history', 'flag'), isOnByDefault: true },
   ],
   limits: [
     field('max_entries', 'number', 'unlimited'),

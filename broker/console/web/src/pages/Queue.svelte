@@ -7,6 +7,7 @@
   import { live, OFTEN, SELDOM } from '../live.svelte'
   import { speed } from '../past.svelte'
   import { router } from '../route.svelte'
+  import { historyText } from '../text/history'
   import Figure from '../ui/Figure.svelte'
   import History from '../ui/History.svelte'
   import Icon from '../ui/Icon.svelte'
@@ -15,6 +16,7 @@
   import Tabs from '../ui/Tabs.svelte'
   import Title from '../ui/Title.svelte'
   import OwnPolicy from './access/OwnPolicy.svelte'
+  import Exits from './history/Exits.svelte'
   import Actions from './queue/Actions.svelte'
   import Attempts from './queue/Attempts.svelte'
   import Diagnosis from './queue/Diagnosis.svelte'
@@ -100,6 +102,7 @@
     <Tabs
       tabs={[
         ['messages', text.messages],
+        ['history', historyText().exits.tab],
         ['ways', text.ways],
         ['settings', text.settings],
         ['access', language.text.nav.access],
@@ -109,6 +112,8 @@
       <Settings {queue} />
     {:else if tab === 'access'}
       <OwnPolicy kind="queue" {name} isThere={queue.has_policy === true} />
+    {:else if tab === 'history'}
+      <Exits queue={name} />
     {:else if tab === 'ways'}
       <Ways {queue} {sources} subscriptions={feeds} />
     {:else}

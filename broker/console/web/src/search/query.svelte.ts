@@ -21,7 +21,7 @@ export function toLocal(utc: string): string {
   return new Date(+at - at.getTimezoneOffset() * 60_000).toJSON()?.slice(0, 19) ?? ''
 }
 
-function searchFilter(way: Way | Attribute, value: string): Conditions['filter'] {
+export function searchFilter(way: Way | Attribute, value: string): Conditions['filter'] {
   if (isAttribute(way)) return { match: { [way]: [value] } }
   if (!isScope(way)) return filterOf(way, value)
   // Raw text keeps every digit. A link may have invalid JSON, which the broker rejects as a string.

@@ -33,6 +33,9 @@
     isWide = false,
   }: Props = $props()
 
+  // One dialog can open over another.
+  const titleId = $props.id()
+
   let dialog: HTMLDialogElement
 
   /** A stray click beside an edited form must not discard it. */
@@ -69,13 +72,13 @@
 <dialog
   bind:this={dialog}
   class:wide-dialog={isWide}
-  aria-labelledby="dialog-title"
+  aria-labelledby={titleId}
   {onclose}
   onpointerdown={(event) => event.target === dialog && !isEdited && dialog.close()}
 >
   <form onsubmit={enter} oninput={() => (isEdited = true)}>
     <header class="row spread">
-      <h2 id="dialog-title">{title}</h2>
+      <h2 id={titleId}>{title}</h2>
       <button
         type="button"
         class="icon-button"

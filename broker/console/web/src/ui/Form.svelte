@@ -57,6 +57,11 @@
     isChanged = true
   }
 
+  function toggle(spec: Spec, isOn: boolean) {
+    const isDefault = isOn === (spec.isOnByDefault ?? false)
+    change(spec, isDefault ? undefined : isOn)
+  }
+
   const isNumber = ({ kind }: Spec) => kind === 'seconds' || kind === 'number' || kind === 'bytes'
 
   function typed(spec: Spec, value: string) {
@@ -146,8 +151,8 @@
             <label class="flag">
               <input
                 type="checkbox"
-                checked={value === true}
-                onchange={(event) => change(spec, event.currentTarget.checked || undefined)}
+                checked={(value ?? spec.isOnByDefault) === true}
+                onchange={(event) => toggle(spec, event.currentTarget.checked)}
               />
               <span>
                 <strong class="small">{label}</strong><br /><span class="small muted">{help}</span>

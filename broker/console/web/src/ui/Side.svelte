@@ -131,7 +131,7 @@
           class="icon-button"
           lang="en"
           title="English"
-          aria-label="English"
+          aria-label="En, English"
           onclick={() => language.use('en')}
         >
           En

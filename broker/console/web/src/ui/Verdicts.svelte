@@ -1,18 +1,30 @@
 <script lang="ts">
-  // What each subscription did with an event, and where the event is now.
+  // What became of an event in each queue, and what each subscription did with it.
+  import type { ComponentProps } from 'svelte'
+
   import type { Schemas } from '../api/client'
   import { language, whole } from '../language.svelte'
+  import Timeline from '../pages/history/Timeline.svelte'
+  import { isKnown } from '../pages/history/words'
   import Pins from '../pages/lookup/Pins.svelte'
-  import { link } from '../route.svelte'
+  import { link, messageLink } from '../route.svelte'
   import { changesText } from '../text/changes'
+  import { historyText } from '../text/history'
   import { incidents } from '../text/incidents'
   import { routingText } from '../text/routing'
   import Icon, { type IconName } from './Icon.svelte'
   import Unknowns from './Unknowns.svelte'
 
-  let { event }: { event: Pick<Schemas['EventView'], 'subscriptions' | 'change' | 'unknown'> } =
-    $props()
+  type Place = Schemas['PlaceView']
 
+  interface Props {
+    event: Pick<Schemas['EventView'], 'subscriptions' | 'timelines' | 'change' | 'unknown'>
+    resend?: ComponentProps<typeof Timeline>['resend']
+  }
+
+  let { event, resend }: Props = $props()
+
+  const timelines = $derived(event.timelines ?? [])
   const decisions = $derived(event.subscriptions ?? [])
   const text = $derived(language.text.verdicts)
   const followed = $derived(incidents().followed)
@@ -35,85 +47,106 @@
     unknown: ['info', 'muted'],
   }
 
+  /** Whether a timeline says what became of a delivery, which makes its bare state redundant. */
+  const isAccountedFor = ({ queue }: Place) =>
+    timelines.some((timeline) => timeline.queue === queue && isKnown(timeline))
+
+  const mayBeDead = (place: Place) =>
+    place.search_incomplete && !place.found && !isAccountedFor(place)
+
+  /** The sequence under which the message still waits in the queue that it was delivered to. */
+  const waitingAs = ({ state, sequence }: Place) =>
+    state === 'gone' || state === 'carried' ? undefined : sequence
+
+  function letterQueuesOf(queue: string): string[] {
+    const places = decisions.flatMap(({ to }) => to).filter((place) => place.queue === queue)
+    return places.flatMap(({ found }) => (found?.dead_letter ? [found.queue] : []))
+  }
+
   /** A delivery is no success if its message became a dead letter, or may have. */
   function fateOf({ outcome, to }: Schemas['DecisionView']): string {
     if (outcome !== 'delivered') return outcome
     if (to.some((place) => place.found?.dead_letter)) return 'dead'
-    return to.some((place) => place.search_incomplete && !place.found) ? 'unknown' : outcome
+    return to.some(mayBeDead) ? 'unknown' : outcome
   }
-
-  const messageLink = (queue: string, sequence?: number) =>
-    link(
-      ['queues', queue],
-      sequence ? { after: String(sequence - 1), message: String(sequence) } : {},
-    )
 </script>
 
-{#if decisions.length === 0}
-  <p class="muted small">{text.none}</p>
-{/if}
-<ul>
-  {#each decisions as one, at (at)}
-    {@const fate = fateOf(one)}
-    {@const [icon, tone] = signs[fate] ?? ['alert', 'muted']}
-    <li>
-      <span class={tone}><Icon name={icon} /></span>
-      <div class="words">
-        <div class="row wrap">
-          <strong>{one.topic ? `${one.topic} / ` : ''}{one.name ?? text.forgotten}</strong>
-          <span class="small {tone}">
-            {fate === 'dead'
-              ? followed.dead
-              : fate === 'held'
-                ? routingText().timers.heldOutcome
-                : (text.outcomes[one.outcome as 'delivered'] ?? one.outcome)}
-          </span>
-          {#if one.plugin}<span class="tag">{one.plugin}</span>{/if}
-          {#if one.config_digest}<code class="small muted">{one.config_digest}</code>{/if}
-          {#if one.fuel}<span class="small muted number">{text.fuel(whole(one.fuel))}</span>{/if}
-        </div>
-        <Pins pins={one.lookups} />
-        {#each one.to as place, index (index)}
-          <div class="row wrap small">
-            {#if place.queue}
-              <a
-                class="link"
-                href={messageLink(place.queue, place.found ? undefined : place.sequence)}
-              >
-                {place.queue}
-              </a>
-            {:else if place.topic}
-              <a class="link" href={link(['topics', place.topic])}>{place.topic}</a>
-            {/if}
-            {#if place.found}
-              {@const { queue, sequence, state, dead_letter } = place.found}
-              <span class="muted" aria-hidden="true">→</span>
-              <a class="link reason" href={messageLink(queue, sequence)}>
-                {dead_letter ? followed.letterIn(queue) : followed.nowIn(queue, sequence)}
-              </a>
-              {#if !dead_letter}<span class="muted">{text.places[state as 'ready']}</span>{/if}
-            {:else if place.state}<span class="muted">
-                {text.places[place.state as 'ready']}
-              </span>{/if}
-          </div>
-          {#if place.found?.dead_letter}
-            {@const { reason, detail } = place.found.dead_letter}
-            <p class="small reason">
-              {language.text.queues.deaths[reason]}{detail ? `: ${detail}` : ''}
-            </p>
-          {:else if place.search_incomplete && !place.found}
-            <p class="small warn">{followed.incomplete}</p>
-          {/if}
-        {/each}
-        {#if fate === 'held'}<p class="small muted">{routingText().timers.heldWhy}</p>
-        {:else if one.reason}<p class="small muted reason">{reasonOf(one.reason)}</p>{/if}
-        {#each one.log ?? [] as line (line.at + line.text)}
-          <pre class="small muted">{line.level}  {line.text}</pre>
-        {/each}
-      </div>
-    </li>
+<div>
+  {#each timelines as timeline (timeline.queue)}
+    <Timeline {timeline} letterQueues={letterQueuesOf(timeline.queue)} {resend} />
   {/each}
-</ul>
+  {#if timelines.length > 0}<h3 class="small muted">{historyText().rules}</h3>{/if}
+  {#if decisions.length === 0}
+    <p class="muted small">{text.none}</p>
+  {/if}
+  <ul>
+    {#each decisions as one, at (at)}
+      {@const fate = fateOf(one)}
+      {@const [icon, tone] = signs[fate] ?? ['alert', 'muted']}
+      <li>
+        <span class={tone}><Icon name={icon} /></span>
+        <div class="words">
+          <div class="row wrap">
+            <strong>{one.topic ? `${one.topic} / ` : ''}{one.name ?? text.forgotten}</strong>
+            {#if one.version}<span class="tag">{routingText().version(one.version)}</span>{/if}
+            <span class="small {tone}">
+              {fate === 'dead'
+                ? followed.dead
+                : fate === 'held'
+                  ? routingText().timers.heldOutcome
+                  : (text.outcomes[one.outcome as 'delivered'] ?? one.outcome)}
+            </span>
+            {#if one.plugin}<span class="tag">{one.plugin}</span>{/if}
+          </div>
+          <Pins pins={one.lookups} />
+          {#each one.to as place, index (index)}
+            <div class="row wrap small">
+              {#if place.queue}
+                <a class="link" href={messageLink(place.queue, waitingAs(place))}>
+                  {place.queue}
+                </a>
+              {:else if place.topic}
+                <a class="link" href={link(['topics', place.topic])}>{place.topic}</a>
+              {/if}
+              {#if place.found}
+                {@const { queue, sequence, state, dead_letter } = place.found}
+                <span class="muted" aria-hidden="true">→</span>
+                <a class="link reason" href={messageLink(queue, sequence)}>
+                  {dead_letter ? followed.letterIn(queue) : followed.nowIn(queue, sequence)}
+                </a>
+                {#if !dead_letter}<span class="muted">{text.places[state as 'ready']}</span>{/if}
+              {:else if place.state && !isAccountedFor(place)}<span class="muted">
+                  {text.places[place.state as 'ready']}
+                </span>{/if}
+            </div>
+            {#if place.found?.dead_letter}
+              {@const { reason, detail } = place.found.dead_letter}
+              <p class="small reason">
+                {language.text.queues.deaths[reason]}{detail ? `: ${detail}` : ''}
+              </p>
+            {:else if mayBeDead(place)}
+              <p class="small warn">{followed.incomplete}</p>
+            {/if}
+          {/each}
+          {#if fate === 'held'}<p class="small muted">{routingText().timers.heldWhy}</p>
+          {:else if one.reason}<p class="small muted reason">{reasonOf(one.reason)}</p>{/if}
+          {#each one.log ?? [] as line (line.at + line.text)}
+            <pre class="small muted">{line.level}  {line.text}</pre>
+          {/each}
+          {#if one.config_digest || one.fuel}
+            <details class="small muted">
+              <summary>{historyText().details}</summary>
+              {#if one.config_digest}
+                <p>{historyText().digest} <code>{one.config_digest}</code></p>
+              {/if}
+              {#if one.fuel}<p class="number">{text.fuel(whole(one.fuel))}</p>{/if}
+            </details>
+          {/if}
+        </div>
+      </li>
+    {/each}
+  </ul>
+</div>
 <Unknowns unknown={event.unknown} />
 {#if event.change}
   {@const { number, side, redone } = event.change}
@@ -152,6 +185,15 @@
 
   .reason {
     overflow-wrap: anywhere;
+  }
+
+  h3 {
+    margin-top: 16px;
+  }
+
+  summary {
+    width: fit-content;
+    cursor: pointer;
   }
 
   pre {

@@ -4,6 +4,7 @@
   import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
   import { link, lookupLink, router } from '../../route.svelte'
+  import { historyText } from '../../text/history'
   import { redoText } from '../../text/redo'
   import State from '../../ui/State.svelte'
 
@@ -69,7 +70,10 @@
                 {@const { redone, columns } = redoText()}
                 <tr class="redo small">
                   <td colspan="5">
-                    <b>{redone}</b>
+                    <!-- A redo is recorded on a subscription, and a resend on its queue. -->
+                    <b>
+                      {record.resource.startsWith('queue/') ? historyText().steps.resent : redone}
+                    </b>
                     {#if change}
                       <a class="link" href={link(['changes', String(change)])}>
                         {language.text.overview.change.title(change)}

@@ -2,8 +2,10 @@
   import { call } from '../../api/client'
   import type { Queue } from '../../figures'
   import { language } from '../../language.svelte'
+  import { historyText } from '../../text/history'
   import Confirm from '../../ui/Confirm.svelte'
   import Icon from '../../ui/Icon.svelte'
+  import Resend from '../resend/Resend.svelte'
   import Redrive from './Redrive.svelte'
   import Rewind from './Rewind.svelte'
   import Send from './Send.svelte'
@@ -11,7 +13,7 @@
   let { queue, isLetters }: { queue: Queue; isLetters: boolean } = $props()
 
   const text = $derived(language.text.queues)
-  let asked = $state<'' | 'send' | 'redrive' | 'rewind' | 'purge'>('')
+  let asked = $state<'' | 'send' | 'redrive' | 'resend' | 'rewind' | 'purge'>('')
   const close = () => (asked = '')
 
   async function purge() {
@@ -23,6 +25,9 @@
 </script>
 
 <button class="button" onclick={() => (asked = 'purge')}>{text.purge}</button>
+{#if !isLetters}
+  <button class="button" onclick={() => (asked = 'resend')}>{historyText().resend.open}</button>
+{/if}
 {#if queue.rewind_seconds}
   <button class="button" onclick={() => (asked = 'rewind')}>
     <Icon name="back" size={14} />{text.rewind}
@@ -46,6 +51,8 @@
     run={purge}
     onclose={close}
   />
+{:else if asked === 'resend'}
+  <Resend queue={queue.name} onclose={close} />
 {:else if asked === 'rewind'}
   <Rewind {queue} onclose={close} />
 {:else if asked === 'send'}

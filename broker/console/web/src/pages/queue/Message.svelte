@@ -62,9 +62,9 @@
       <button class="button small" onclick={() => (decision = one)}>{text.decide[one]}</button>
     {/each}
   {:else if letter}
-    <button class="button small" onclick={onredrive}>{text.sendAgain}</button>
+    <button class="button small" onclick={onredrive}>{text.redrive}</button>
   {:else}
-    <button class="button small" onclick={() => (isAgain = true)}>{text.sendAgain}</button>
+    <button class="button small" onclick={() => (isAgain = true)}>{text.sendCopy}</button>
   {/if}
   <button
     class="button small danger"

@@ -1,6 +1,6 @@
 // Takes the steps of a redo, and sums their results.
 import { call, type Schemas } from '../../api/client'
-import { rest, whenFree } from '../../rehearsal.svelte'
+import { addCounts, stepThrough, sumBy } from '../../steps'
 import { COMPILING } from '../plugin/catalog'
 
 /** What a redo repairs: a change, or a subscription that was edited without one. */
@@ -20,21 +20,6 @@ export interface Options {
 export type Sums = Schemas['ChangeRedoStep']
 
 const OF_SUBSCRIPTION = '/v1/topics/{topic}/subscriptions/{subscription}/redo/steps'
-
-/** `latest`, with the counts of `earlier` added to its own. */
-function addCounts<T extends object>(latest: T, earlier?: T): T {
-  const fields = Object.entries(latest).map(([name, value]) => [
-    name,
-    typeof value === 'number' ? value + Number(earlier?.[name as keyof T] ?? 0) : value,
-  ])
-  return Object.fromEntries(fields)
-}
-
-function sumBy<T extends object>(key: keyof T, rows: T[]): T[] {
-  const sums = new Map<unknown, T>()
-  for (const row of rows) sums.set(row[key], addCounts(row, sums.get(row[key])))
-  return [...sums.values()]
-}
 
 function addStep(step: Sums, sums?: Sums): Sums {
   // A row need not have `unreplaced` if that is 0.
@@ -58,19 +43,13 @@ function takeStep(path: Subject, body: object): Promise<Sums> {
 }
 
 /** Runs to the end, or until `signal` is aborted. A step that has begun is always counted. */
-export async function takeSteps(
+export function takeSteps(
   subject: Subject,
   options: Options & { dry_run: boolean },
   show: (sums: Sums) => void,
   signal: AbortSignal,
 ): Promise<Sums> {
   const from = options.from ? { time: options.from } : undefined
-  let sums: Sums | undefined
-  do {
-    const body = { ...options, from, partial: true, after: sums?.next }
-    sums = addStep(await whenFree(() => takeStep(subject, body), signal), sums)
-    show(sums)
-    if (sums.obstacle) await rest()
-  } while (sums.next && !signal.aborted)
-  return sums
+  const take = (after?: string) => takeStep(subject, { ...options, from, partial: true, after })
+  return stepThrough({ take, add: addStep, show }, signal)
 }

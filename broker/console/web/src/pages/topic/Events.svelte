@@ -22,6 +22,8 @@
   import Split from '../../ui/Split.svelte'
   import State from '../../ui/State.svelte'
   import Verdicts from '../../ui/Verdicts.svelte'
+  import Resend from '../resend/Resend.svelte'
+  import type { OneEvent } from '../resend/steps'
   import Publish from './Publish.svelte'
   import { Tail } from './tail.svelte'
 
@@ -97,6 +99,12 @@
   }, ONCE)
 
   let again = $state.raw<Schemas['CloudEvent']>()
+  let resent = $state.raw<{ queue: string; event: OneEvent }>()
+
+  function resendOf(sequence: number) {
+    const event = { topic: name, sequence }
+    return { event, open: (queue: string) => (resent = { queue, event }) }
+  }
 
   const close = () => router.set({ event: '' })
   const oldest = (items: Kept[]) => items.at(-1)?.sequence ?? 0
@@ -225,11 +233,11 @@
           {#snippet children(event)}
             {#if event}
               <div class="detail">
-                <Verdicts {event} />
+                <Verdicts {event} resend={resendOf(event.sequence)} />
                 <EventView event={event.event} />
                 <div>
                   <button class="button small" onclick={() => (again = event.event)}>
-                    {text.again}
+                    {text.publishCopy}
                   </button>
                 </div>
               </div>
@@ -242,6 +250,7 @@
 {/snippet}
 
 {#if again}<Publish topic={name} from={again} onclose={() => (again = undefined)} />{/if}
+{#if resent}<Resend {...resent} onclose={() => (resent = undefined)} />{/if}
 
 <style>
   .bar {

@@ -20,7 +20,7 @@
   const deed = new Deed()
   // svelte-ignore state_referenced_locally
   let draft = $state(from ? draftOf(from) : newDraft())
-  let told = $state.raw<Pick<Schemas['EventView'], 'sequence' | 'subscriptions'>>()
+  let told = $state.raw<Pick<Schemas['EventView'], 'sequence' | 'subscriptions' | 'timelines'>>()
 
   async function publish() {
     told = undefined

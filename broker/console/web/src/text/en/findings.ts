@@ -104,7 +104,7 @@ export const findings: Record<Cause, Words> = {
   }),
   parked: (it) => ({
     title: `${some(it.messages ?? 0, 'event')} parked${it.cause ? `: ${it.cause}` : ''}`,
-    why: 'Fix the cause, then redrive them.',
+    why: 'Fix the cause, then retry them.',
   }),
   plugin_fails: (it) => ({
     title: 'The plugin is failing',
@@ -181,7 +181,7 @@ export const findings: Record<Cause, Words> = {
   }),
   dead_letters: (it) => ({
     title: some(it.messages ?? 0, 'dead letter'),
-    why: `${names(it) && `From ${it.names?.[1] ? 'one or more of ' : ''}${names(it)}. `}Find out why they failed, then redrive them.`,
+    why: `${names(it) && `From ${it.names?.[1] ? 'one or more of ' : ''}${names(it)}. `}Find out why they failed, then retry them.`,
   }),
   leases_end_too_soon: (it) => ({
     title: 'Consumers nack messages, or leases expire',

@@ -32,14 +32,14 @@ export const letters = {
   selectAll: 'Select all listed dead letters',
   selected: (count: number) => `${whole(count)} selected`,
   tooMany: (count: number) => `Select at most ${whole(count)}`,
-  ofSelected: { redrive: 'Redrive selected', purge: 'Delete selected' },
-  ofMatches: { redrive: 'Redrive all matches', purge: 'Delete all matches' },
+  ofSelected: { redrive: 'Retry selected', purge: 'Delete selected' },
+  ofMatches: { redrive: 'Retry all matches', purge: 'Delete all matches' },
   gone: (count: number) => `${whole(count)} had already left the queue.`,
   heldBack: (count: number) => `${whole(count)} more stayed, to keep the FIFO order.`,
   redrive: {
-    title: 'Redrive dead letters',
+    title: 'Retry dead letters',
     why: 'The counted letters leave this queue and are delivered again.',
-    submit: (count: number) => `Redrive ${some(count, 'dead letter')}`,
+    submit: (count: number) => `Retry ${some(count, 'dead letter')}`,
     done: (count: number, total: number) =>
       `Moved ${whole(count)} of ${some(total, 'dead letter')}`,
     skipped: (count: number) =>

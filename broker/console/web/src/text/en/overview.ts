@@ -45,7 +45,7 @@ export const overview = {
   allAccounts: 'all accounts',
   whenNotified: (value: string) => `${value} at the last notification`,
   pausedWhy: 'The subscription is paused and parks every matching event.',
-  parkedWhy: 'These events were not delivered. See why in the list, then redrive them.',
+  parkedWhy: 'These events were not delivered. See why in the list, then retry them.',
 }
 
 export const example = {

@@ -70,7 +70,7 @@ export const changes: typeof en = {
       stateful: '经过有状态插件的事件',
       lagging: '异步订阅尚未处理的事件（请稍后重试）',
       incomplete_record: '投递记录不完整的事件',
-      parked_elsewhere: '搁置在其他数据组、需要重新投递的事件',
+      parked_elsewhere: '搁置在其他数据组、需要重试的事件',
       other_routing: '被此变更之外的订阅改变了路由的事件',
       search_incomplete: '在限额内未找到其错误消息的事件',
       queue_deleted: '错误消息所在队列已删除的事件',

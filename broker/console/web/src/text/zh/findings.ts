@@ -91,7 +91,7 @@ export const findings: Record<Cause, Words> = {
   }),
   parked: (it) => ({
     title: `搁置了 ${count(it)} 个事件${it.cause ? `：${it.cause}` : ''}`,
-    why: '排除原因后再重新投递。',
+    why: '排除原因后再重试。',
   }),
   plugin_fails: (it) => ({
     title: '插件正在失败',
@@ -159,7 +159,7 @@ export const findings: Record<Cause, Words> = {
   }),
   dead_letters: (it) => ({
     title: `${count(it)} 条死信`,
-    why: `${names(it) && `来自 ${names(it)}${it.names?.[1] ? ' 中的一个或多个' : ''}。`}查明失败原因，然后送回原队列。`,
+    why: `${names(it) && `来自 ${names(it)}${it.names?.[1] ? ' 中的一个或多个' : ''}。`}查明失败原因，然后重试。`,
   }),
   leases_end_too_soon: (it) => ({
     title: '消息被退回，或租约太短',

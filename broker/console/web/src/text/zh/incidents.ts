@@ -30,14 +30,14 @@ export const letters = {
   selectAll: '选择列出的所有死信',
   selected: (count: number) => `已选 ${whole(count)} 条`,
   tooMany: (count: number) => `最多选择 ${whole(count)} 条`,
-  ofSelected: { redrive: '重新投递所选', purge: '删除所选' },
-  ofMatches: { redrive: '重新投递所有匹配项', purge: '删除所有匹配项' },
+  ofSelected: { redrive: '重试所选', purge: '删除所选' },
+  ofMatches: { redrive: '重试所有匹配项', purge: '删除所有匹配项' },
   gone: (count: number) => `${whole(count)} 条此前已离开队列。`,
   heldBack: (count: number) => `为保持 FIFO 顺序，另有 ${whole(count)} 条未处理。`,
   redrive: {
-    title: '重新投递死信',
+    title: '重试死信',
     why: '统计到的死信会离开这个队列，重新投递。',
-    submit: (count: number) => `重新投递 ${whole(count)} 条死信`,
+    submit: (count: number) => `重试 ${whole(count)} 条死信`,
     done: (count: number, total: number) => `已移动 ${whole(count)} 条死信，共 ${whole(total)} 条`,
     skipped: (count: number) =>
       `跳过 ${whole(count)} 条：正在处理或延迟中，或目标队列已满或已删除。`,

@@ -40,7 +40,7 @@ export const overview = {
   allAccounts: '所有账户',
   whenNotified: (value: string) => `上次通知时为 ${value}`,
   pausedWhy: '订阅已暂停，它接收的事件都被搁置。',
-  parkedWhy: '这些事件尚未投递。请在列表中查看原因，然后重新投递。',
+  parkedWhy: '这些事件尚未投递。请在列表中查看原因，然后重试。',
 }
 
 export const example = {

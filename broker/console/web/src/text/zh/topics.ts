@@ -29,6 +29,7 @@ export const topics = {
   publish: '发布',
   publishTitle: (topic: string) => `向 ${topic} 发布事件`,
   again: '再次发布',
+  publishCopy: '发布副本',
   became: (sequence: number) => `事件 ${sequence} 的去向`,
   findId: '按 id 查找事件',
   noSuchId: '主题没有保留这个 id 的事件。',
@@ -104,8 +105,8 @@ export const topics = {
   deleteSubscription: '删除订阅',
   deleteSubscriptionWhy: '它不再接收事件，搁置的事件也会丢失。',
   parkedTitle: (name: string) => `${name} 搁置的事件`,
-  parkedPaused: '订阅已暂停。请先恢复，再重新投递这些事件。',
-  redrive: '重新投递',
+  parkedPaused: '订阅已暂停。请先恢复，再重试这些事件。',
+  redrive: '重试',
   redriven: (count: number, left: number) =>
     `已投递 ${whole(count)} 个事件${left > 0 ? `，${whole(left)} 个再次失败` : ''}`,
   firstParked: '这是最早的 50 个。',
