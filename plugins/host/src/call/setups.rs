@@ -126,12 +126,14 @@ impl Setups {
         let running = running.map_err(|_| PlanError::Overloaded)?;
 
         let whole = Allowance::of_setup(limits);
-        let extra = match redrive_grants().checked_sub(1) {
-            Some(left) => {
-                REDRIVE_GRANTS.with(|grants| grants.set(left));
+        let extra = match REDRIVE_GRANTS.try_with(Cell::get) {
+            // However long a step takes, it leaves the shared ration to publishes.
+            Ok(0) => self.proven(),
+            Ok(left) => {
+                REDRIVE_GRANTS.with(|grants| grants.set(left - 1));
                 Some(whole)
             }
-            None => self.record.lock().grant(whole, Instant::now()),
+            Err(_) => self.record.lock().grant(whole, Instant::now()),
         };
         Ok(extra.map(|extra| Grant {
             extra,
