@@ -77,7 +77,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the parked list of a subscription is full"
-          description: "Mend the plugin, and redrive the parked events."
+          description: "Mend the plugin, and retry the parked events."
 
       - alert: MillraceEventsParked
         expr: rate(millrace_events_parked_total[5m]) > 0
@@ -85,7 +85,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "events are parked"
-          description: "A plugin fails on them, or a subscription is paused. They wait until they are redriven."
+          description: "A plugin fails on them, or a subscription is paused. They wait until they are retried."
 
       - alert: MillracePluginFails
         # A series starts with its first failures, so these have no rate.

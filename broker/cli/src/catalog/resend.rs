@@ -34,8 +34,8 @@ For a consumer that has acknowledged messages without doing its work. The topic'
 which events the queue got, and the routing in force builds their messages. Messages that still wait
 are skipped, and no other queue gets anything. --from-time and --to-time are times of the publish.
 
-Exit codes: 0 done, also if messages were left and counted, 1 an error or no such message, 4 it could
-not go on within --wait.
+Exit codes: 0 done, also if messages were left and counted, 1 an error or no such message, 4 it
+could not go on within --wait.
 
 Examples:
   millrace resend mail --acked-from 2027-01-04T10:00:00Z --acked-to 2027-01-04T10:00:40Z --dry-run
@@ -120,7 +120,7 @@ impl ResendArgs {
         } else {
             out.done(&report.text(), &Value::Null)?;
         }
-        report.advise(&client.hints, self.new_ids);
+        report.advise(&client.hints, &self);
         outcome?;
 
         if report.is_empty() {

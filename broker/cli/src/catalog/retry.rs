@@ -15,7 +15,7 @@ use crate::output::Output;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Without --dead, a queue's messages that wait for a retry are due at once, and a failing push resumes.
+Without --dead, the messages that wait for a retry are due at once, and a failing push resumes.
 With --dead, name the queue whose dead letters should return, or a dead-letter queue for all of its
 sources. For a subscription, its parked events run through it again, in order.
 

@@ -1,5 +1,7 @@
 //! Formats outcomes and query results for the golden scripts.
 
+mod exits;
+
 use std::fmt::Write as _;
 
 use millrace_machine::Applied;
@@ -12,7 +14,6 @@ use millrace_model::log::outcome::{Lease, MoveProgress, Settled};
 use millrace_model::log::query::{EntryState, ParkedEvent, PeekedEntry, RetainedEvents};
 use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use millrace_model::messaging::decision::Verdict;
-use millrace_model::messaging::exit::ExitPage;
 use millrace_model::observe::metric::Stats;
 use millrace_model::{
     Catalog, Decisions, FormatVersion, GroupId, Origin, Outcome, QueryResponse, Refusal, Timestamp,
@@ -218,30 +219,6 @@ fn settled(settled: &Settled) -> String {
     format!("settled {}{}", settled.done, failed.collect::<String>())
 }
 
-fn exits(page: &ExitPage) -> Vec<String> {
-    let mut lines = Vec::new();
-    for exit in &page.exits {
-        let mut line = format!(
-            "{} {} at {}, received {} times",
-            exit.sequence,
-            exit.outcome.as_str(),
-            exit.position.at.0,
-            exit.receive_count
-        );
-        if let Some((source, sequence)) = exit.links.from {
-            write!(line, ", was q{source}/{sequence}").unwrap();
-        }
-        if let Some(target) = exit.links.to {
-            write!(line, ", to q{target}").unwrap();
-        }
-        lines.push(line);
-    }
-
-    let purging = if page.is_purging { ", purging" } else { "" };
-    lines.push(format!("complete since {}{purging}", page.complete_since.0));
-    lines
-}
-
 /// Formats the non-zero statistics, without ages.
 pub(crate) fn stats<F: Stats>(figures: Option<F>) -> Vec<String> {
     let Some(figures) = figures else {
@@ -261,7 +238,7 @@ pub(crate) fn answer(group: &Group, answer: &QueryResponse) -> Vec<String> {
         QueryResponse::Footprint(footprint) => vec![format!("{footprint:?}")],
         QueryResponse::Records(all) => vec![format!("{all:?}")],
         QueryResponse::Delays(all) => vec![format!("{all:?}")],
-        QueryResponse::Exits(page) => exits(page),
+        QueryResponse::Exits(page) => exits::lines(page),
         QueryResponse::Rewindable(step) => vec![format!("rewindable {}", step.moved)],
         QueryResponse::Acceptances(all) => vec![format!("{all:?}")],
         QueryResponse::Handover(position) => vec![format!("{position:?}")],

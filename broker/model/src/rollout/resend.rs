@@ -27,7 +27,8 @@ pub struct ResendRequest {
     #[serde(with = "text::optional")]
     #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
     pub acked_from: Option<Timestamp>,
-    /// Only those that were acknowledged before this time.
+    /// Only those that were acknowledged before this time. Without it, messages that were resent
+    /// since `acked_from` are left.
     #[serde(with = "text::optional")]
     #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
     pub acked_to: Option<Timestamp>,

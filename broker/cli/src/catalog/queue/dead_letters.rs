@@ -172,9 +172,8 @@ impl DeadLetterArgs {
         if let Some(last) = last
             && !out.is_json()
         {
-            let hint = format!(
-                "add `--to-sequence {last}` to `retry --dead` or to --delete these and no newer ones"
-            );
+            let hint =
+                format!("add `--to-sequence {last}` to retry or delete these and no newer ones");
             out.done(&hint, &Value::Null)?;
         }
         Ok(())

@@ -96,7 +96,7 @@ impl HistoryArgs {
                 columns.push(column);
             }
         }
-        let empty = format!("no such exit of {} is on record", self.name);
+        let empty = format!("the history of {} has no matching message", self.name);
         out.items(&json!(list), &columns, &empty)?;
         if !out.is_json() {
             out.done(&output::one_line(&self.coverage(&list)), &Value::Null)?;

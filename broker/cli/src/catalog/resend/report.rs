@@ -4,6 +4,7 @@ use anyhow::{Result, anyhow};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::ResendArgs;
 use crate::client::hints::Hints;
 use crate::client::repair::Sums;
 use crate::client::response::decode;
@@ -135,12 +136,13 @@ impl Report {
         let counts = &self.counts;
         let verb = if self.dry_run { "would send" } else { "sent" };
         let selected = output::count(counts.selected, "message");
-        let so_far = if self.finished { "" } else { ", so far" };
         let queue = &self.queue;
-        let mut lines = vec![format!(
-            "{verb} {} of the {selected} that {queue} got{so_far}",
-            counts.sent
-        )];
+        let sent = counts.sent;
+        let mut lines = vec![if self.finished {
+            format!("{verb} {sent} of the {selected} that {queue} got")
+        } else {
+            format!("not finished: {verb} {sent} of the first {selected} that {queue} got")
+        }];
 
         lines.push(format!("  still waiting: {}", counts.waiting));
         lines.push(format!(
@@ -192,7 +194,7 @@ impl Report {
     }
 
     /// Says how to send what was left.
-    pub(super) fn advise(&self, hints: &Hints, has_new_ids: bool) {
+    pub(super) fn advise(&self, hints: &Hints, args: &ResendArgs) {
         let counts = &self.counts;
         let id = self.id.as_deref().unwrap_or_default();
         let resume = if self.dry_run {
@@ -207,6 +209,10 @@ impl Report {
         }
         if self.lost_responses > 0 && counts.already_sent > 0 {
             failure::note("a response was lost: its messages count as already sent again");
+        }
+        let is_open_ended = args.acked_from.is_some() && args.acked_to.is_none();
+        if is_open_ended && args.resume.is_none() && counts.already_sent > 0 {
+            failure::note("to send those that were already sent once more, add --acked-to");
         }
         if counts.dead_letters > 0 {
             let command = hints.command("retry --dead", &[&self.queue]);
@@ -223,7 +229,7 @@ impl Report {
                 "the topic's admission has changed: add `--admission rerun{resume}`, or `skip`"
             ));
         }
-        if counts.sent > 0 && !has_new_ids && self.dry_run {
+        if counts.sent > 0 && !args.new_ids && self.dry_run {
             failure::note(
                 "the messages keep their IDs; add --new-ids if the consumer drops IDs that it has seen",
             );

@@ -3,7 +3,7 @@
 use millrace_model::catalog::{Catalog, Subscription};
 use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::{Decision, Event, Name, QueueId, TopicId};
+use millrace_model::{Decision, Event, Feature, Name, QueueId, TopicId};
 
 use super::VisitedTopic;
 
@@ -51,7 +51,13 @@ pub(super) fn version_number(
         let trial = deployments.rfind(|step| step.revision <= historic.settings.version)?;
         return trial.version;
     }
-    current.versions.number_of(&config.routing())
+
+    // The first version is not stored while it is the only one, and has no plugin.
+    let routing = config.routing();
+    if current.versions.is_empty() && catalog.has(Feature::Versions) {
+        return (current.settings.config.routing() == routing).then_some(1);
+    }
+    current.versions.number_of(&routing)
 }
 
 /// Finds the name of the topic `id` among the destinations of a subscription.

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use millrace_model::catalog::TopicRoute;
+use millrace_model::messaging::decision::Resent;
 use millrace_model::messaging::exit::{ExitFilter, ExitOutcome};
 use millrace_model::rollout::resend::ResendRequest;
 use millrace_model::{Timestamp, TopicId, limit};
@@ -89,6 +90,16 @@ impl Run {
         } = self.request;
         acked_from.or(acked_to)?;
         Some(self.period(acked_from, acked_to))
+    }
+
+    /// Returns whether sending an event again would repeat an earlier resend. A period of acks
+    /// without an end also has the acks of the copies that were sent since it began.
+    pub(super) fn repeats(&self, earlier: &Resent) -> bool {
+        let is_in_open_period = match (self.request.acked_from, self.request.acked_to) {
+            (Some(from), None) => earlier.at >= from,
+            _ => false,
+        };
+        earlier.run == self.id.0 || is_in_open_period
     }
 
     fn period(&self, from: Option<Timestamp>, to: Option<Timestamp>) -> Range<Timestamp> {

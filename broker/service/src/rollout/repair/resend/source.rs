@@ -178,7 +178,7 @@ fn select(run: &Run, record: EventRecord, acks: Option<Vec<Ack>>) -> Option<Cand
 
     let resends = entries.iter().flat_map(|entry| &entry.provenance.resends);
     let resends = Vec::from_iter(resends.filter(|resent| resent.queue == queue));
-    let is_done = resends.iter().any(|resent| resent.run == run.id.0);
+    let is_done = resends.iter().any(|resent| run.repeats(resent));
     let choice = match acks {
         None if is_done => Choice::Known {
             places: Vec::new(),

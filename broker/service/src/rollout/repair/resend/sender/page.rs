@@ -18,7 +18,7 @@ use crate::rollout::repair::followers::{Followers, are_movable};
 use crate::rollout::repair::order::Order;
 use crate::rollout::repair::resend::copies::{self, Replacement};
 use crate::rollout::repair::resend::{Indexes, Run};
-use crate::rollout::repair::room::{self, Growth, Room};
+use crate::rollout::repair::room::{Growth, Room};
 use crate::rollout::repair::today::Wanted;
 
 pub(super) struct Page<'r> {
@@ -155,7 +155,11 @@ impl<'r> Page<'r> {
             if let Some(Some(room)) = self.rooms.get_mut(&partition.id) {
                 if !room.takes(*added) {
                     let name = whole.name.short(account);
-                    let obstacle = room::describe_full(name.as_str(), room.is_full);
+                    let obstacle = format!(
+                        "queue {:?} has no room, besides the fifth that a resend leaves to \
+                         publishers: consume, or raise its limits",
+                        name.as_str()
+                    );
                     return Ok(Some(Stop::Full(obstacle)));
                 }
                 room.fill(*added);
