@@ -111,6 +111,8 @@ fn only_a_changed_dead_letter_queue_casts_doubt_on_a_delivered_event() {
     for name in ["q", "dead", "other"] {
         queue(&client, name);
     }
+    // With a history, the ack is on record and no search is needed.
+    client.update("/v1/queues/q", &json!({"history": false}));
     subscribe(&client, "t", "s", &json!({"to": {"queue": "q"}}));
     publish_event(&client, "t", "1", &json!({}));
     assert_eq!(drain(&client, "q").len(), 1);
@@ -118,7 +120,8 @@ fn only_a_changed_dead_letter_queue_casts_doubt_on_a_delivered_event() {
         let explained = get(client, "topics/t/events/1?explain=true");
         explained["subscriptions"][0]["to"][0]["search_incomplete"] == true
     };
-    let config = |target| json!({"dead_letter": {"queue": target, "max_receives": 3}});
+    let config =
+        |target| json!({"history": false, "dead_letter": {"queue": target, "max_receives": 3}});
 
     client.update("/v1/queues/q", &config("dead"));
     cli_stdout(&broker, &["queue", "pause", "q"]);

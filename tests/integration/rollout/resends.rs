@@ -353,3 +353,26 @@ fn a_rewind_or_resend_of_kept_copies_has_an_end_and_a_dry_run() {
     );
     assert_eq!(backwards.refused(400, "invalid_value")["pointer"], "/until");
 }
+
+#[test]
+fn an_ack_that_came_after_the_last_lease_is_selected_too() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "dead");
+    let last_try = json!({"dead_letter": {"queue": "dead", "max_receives": 1}});
+    set_up(&client, &last_try);
+    publish_orders(&client, 0..2);
+    let messages = lease(&client, "mail", 2);
+    let end_now = json!({"visibility_seconds": 0});
+    settle(&client, "mail", "extend", &messages, end_now).with(200);
+    let start = mark_time();
+
+    // The other dead letter is acked by a consumer of the dead-letter queue.
+    let late = json!({"late": true});
+    settle(&client, "mail", "ack", &messages[..1], late).with(200);
+    consume(&client, "dead", 1);
+    let report = resend(broker.url(), &format!("--acked-from {start}"));
+
+    assert_eq!(counts(&report), "selected 1, sent 1");
+    assert_arrivals(&client, numbers(&messages[..1]));
+}

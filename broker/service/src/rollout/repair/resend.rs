@@ -4,6 +4,7 @@
 //! message (`sender`). The record then names the run (`copies`), so no run sends an event twice, and
 //! a client can resume on any node.
 
+mod acks;
 mod copies;
 mod measure;
 mod position;

@@ -11,6 +11,7 @@ use millrace_model::rollout::resend::{ResendStep, RetentionGap};
 use millrace_model::{Timestamp, TopicId, limit};
 
 use super::Run;
+use super::acks::Acks;
 use super::position::Position;
 use crate::messaging::exits::reader::{ExitCursor, ExitReader};
 use crate::{Rollout, ServiceError};
@@ -153,20 +154,20 @@ impl Run {
         spans: &mut BTreeMap<TopicId, Span>,
         results: &mut ResendStep,
     ) -> Result<(), ServiceError> {
-        let mut reader = self.read_acks(rollout.context, times.clone(), None).await?;
-        if reader.complete_since.is_none() {
+        let mut acks = Acks::open(rollout.context, self, times.clone(), None).await?;
+        if acks.own.complete_since.is_none() {
             let detail = "the queue has `history: false`, so the times of its acks are not known: \
                           select by the time of the publish";
             return Err(ServiceError::problem("", "invalid_value", detail));
         }
-        if !reader.covers(times.start) {
-            results.history_since = reader.complete_since;
+        if !acks.own.covers(times.start) {
+            results.history_since = acks.own.complete_since;
         }
 
         let publish_times = self.publish_times();
         let mut acked = BTreeMap::<TopicId, Range<u64>>::new();
         let mut count = 0;
-        while let Some(exit) = reader.next(None).await? {
+        while let Some(exit) = acks.next().await? {
             count += 1;
             check_ack_count(count)?;
 

@@ -3,17 +3,15 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use millrace_model::Timestamp;
 use millrace_model::catalog::TopicRoute;
 use millrace_model::messaging::decision::Resent;
-use millrace_model::messaging::exit::{ExitFilter, ExitOutcome};
 use millrace_model::rollout::resend::ResendRequest;
-use millrace_model::{Timestamp, TopicId, limit};
 
 use super::Run;
-use crate::messaging::exits::reader::{ExitCursor, ExitReader};
 use crate::messaging::search::Matcher;
 use crate::rollout::repair::scope::Scope;
-use crate::{Context, Search, ServiceError};
+use crate::{Search, ServiceError};
 
 /// The most topics that one request can name.
 const TOPICS_MAX: u64 = 1_000;
@@ -105,22 +103,5 @@ impl Run {
     fn period(&self, from: Option<Timestamp>, to: Option<Timestamp>) -> Range<Timestamp> {
         let end = to.unwrap_or(Timestamp::MAX).min(self.id.horizon());
         from.unwrap_or_default()..end
-    }
-
-    /// Reads the acks of a period: all, or those of some events.
-    pub(super) async fn read_acks<'c>(
-        &self,
-        context: &'c Context,
-        times: Range<Timestamp>,
-        events: Option<(TopicId, Range<u64>)>,
-    ) -> Result<ExitReader<'c>, ServiceError> {
-        let filter = ExitFilter {
-            to_time: Some(times.end),
-            outcomes: vec![ExitOutcome::Acknowledged],
-            events,
-            ..ExitFilter::default()
-        };
-        let start = (filter, ExitCursor::at(times.start));
-        ExitReader::open(context, &self.queue, start, limit::HISTORY_READ_EXITS_MAX).await
     }
 }

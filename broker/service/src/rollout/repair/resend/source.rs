@@ -12,6 +12,7 @@ use millrace_model::rollout::resend::ResendStep;
 use millrace_model::{QueueId, Timestamp};
 
 use super::Run;
+use super::acks::Acks;
 use crate::rollout::repair::commit::Writer;
 use crate::rollout::repair::parts::Place;
 use crate::rollout::repair::record::{self, Entry};
@@ -131,8 +132,8 @@ impl<'r> Source<'r> {
             let until = until.min(self.unread.end);
             let events = Some((self.route.topic.id, self.unread.start..until));
 
-            let mut reader = run.read_acks(rollout.context, times, events).await?;
-            while let Some(exit) = reader.next(None).await? {
+            let mut reader = Acks::open(rollout.context, run, times, events).await?;
+            while let Some(exit) = reader.next().await? {
                 if let (Some(origin), None) = (exit.origin, exit.links.from) {
                     let acks = self.acks.entry(origin.sequence).or_default();
                     acks.push((exit.sequence, exit.position.at));
