@@ -60,6 +60,7 @@ mod filter;
 pub mod log;
 pub mod lookups;
 mod migrating;
+mod object;
 mod output;
 mod problem;
 mod refusal;
@@ -80,6 +81,7 @@ pub use bindings::filter::millrace::plugin::types::{
 pub use event::Event;
 pub use filter::Filter;
 pub use migrating::Migrating;
+pub use object::Object;
 pub use router::Router;
 pub use stateful::Stateful;
 pub use transform::Transform;

@@ -209,6 +209,8 @@ const FILES: &[(&str, &[u8])] = packed![
     "rust/src/log.rs",
     "rust/src/lookups.rs",
     "rust/src/migrating.rs",
+    "rust/src/object.rs",
+    "rust/src/object/syntax.rs",
     "rust/src/output.rs",
     "rust/src/problem.rs",
     "rust/src/refusal.rs",

@@ -9,6 +9,8 @@
 
 mod container;
 mod path;
+// The Rust SDK has this file, since a plugin project gets a copy of only its own SDK.
+#[path = "../../../../rust/src/object/syntax.rs"]
 mod syntax;
 
 use std::ops::Range;
