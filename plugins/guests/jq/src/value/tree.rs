@@ -13,7 +13,7 @@ use super::text::Text;
 /// Largest object in which a member is found by a scan, in bytes.
 const SCANNED_BYTES_MAX: usize = 256;
 
-/// Scans of an object after which it is parsed, as that makes all further searches fast.
+/// Most scans of one object. The next lookup parses it into a map, which makes later ones fast.
 const SCANS_MAX: u8 = 2;
 
 /// The members of an object, in order.
