@@ -2,6 +2,7 @@
 
 mod change;
 mod place;
+mod recorded;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,11 +15,12 @@ use millrace_model::log::query::RetainedEventRef;
 use millrace_model::messaging::decision::{Decided, Verdict};
 use millrace_model::observe::plugin_log::{LogLine, LogPosition, LogQuery};
 use millrace_model::{
-    Decision, Decisions, Event, Name, Query, QueueId, Revision, SubscriptionId, Timestamp, TopicId,
-    config::digest, limit,
+    Decision, Decisions, Event, Name, Query, SubscriptionId, Timestamp, TopicId, config::digest,
+    limit,
 };
 
 use self::change::EventSides;
+use self::recorded::{ByMoment, Moment, RecordedDecision, by_subscription};
 use self::version::{destination_topic, named_routing, version_number};
 use crate::auth::access::Resource;
 use crate::base::lookup;
@@ -75,6 +77,7 @@ impl Observe<'_> {
             bytes_left: FILTERED_BYTES_MAX,
             pending,
             sides: sides.after_redo(&decisions),
+            published: sides,
             visited: vec![VisitedTopic {
                 id: route.topic.id,
                 name: Some(route.topic.name.clone()),
@@ -198,7 +201,10 @@ struct Explainer<'a> {
     bytes_left: usize,
     /// The asynchronous subscriptions that have not reached the event.
     pending: BTreeSet<SubscriptionId>,
+    /// The sides of the decision that is being explained.
     sides: EventSides<'a>,
+    /// Those of the publish, which a redo does not change.
+    published: EventSides<'a>,
     /// The topics that the event reached, beginning with that of the publish.
     visited: Vec<VisitedTopic>,
     /// If a redo wrote the record that is being explained: the plugin version that it ran.
@@ -219,15 +225,6 @@ struct VisitedTopic {
     name: Option<Name>,
 }
 
-/// A decision of a subscription, and where it sent the event.
-struct RecordedDecision {
-    decision: Decision,
-    /// The queue and sequence of each delivery.
-    entries: Vec<(QueueId, u64)>,
-    /// The sequence in the parked list, if the event was parked.
-    parked: Option<u64>,
-}
-
 impl Explainer<'_> {
     /// Explains the record of the publish, and then those of redrives from parked lists. A redrive
     /// replaces the first decision of its subscription.
@@ -239,13 +236,13 @@ impl Explainer<'_> {
             .collect();
 
         for (index, record) in records.into_iter().enumerate() {
-            let revision = record.corrected_at().unwrap_or(record.revision);
-            let mut decisions = by_subscription(&record);
+            let moment = Moment::of(&record);
+            let mut decisions = by_subscription(&record, self.published.revision());
             self.read_redo(&record);
 
             self.is_later = index > 0;
             if self.is_later {
-                self.explain_topics(revision, decisions, &|_| false).await?;
+                self.explain_topics(moment, decisions, &|_| false).await?;
                 continue;
             }
 
@@ -254,8 +251,8 @@ impl Explainer<'_> {
             let is_complete = record.decisions.len() < limit::DECISIONS_KEPT_MAX
                 && record.corrected_at().is_none();
             let reports_filtered = |id: &SubscriptionId| is_complete && !redriven.contains(id);
-            decisions.retain(|id, _| !redriven.contains(id));
-            self.explain_topics(revision, decisions, &reports_filtered)
+            decisions.retain(|(id, _), _| !redriven.contains(id));
+            self.explain_topics(moment, decisions, &reports_filtered)
                 .await?;
         }
         Ok(())
@@ -315,11 +312,13 @@ impl Explainer<'_> {
     /// `reports_filtered` says so.
     async fn explain_topics(
         &mut self,
-        revision: Revision,
-        mut decisions: BTreeMap<SubscriptionId, Vec<RecordedDecision>>,
+        of_record: Moment,
+        mut decisions: ByMoment,
         reports_filtered: &(dyn Fn(&SubscriptionId) -> bool + Sync),
     ) -> Result<(), ServiceError> {
         let catalog = self.catalog;
+        let mut moments = BTreeSet::from([of_record]);
+        moments.extend(decisions.keys().map(|(_, moment)| *moment));
 
         // The list of visited topics grows while it is walked.
         let mut index = 0;
@@ -329,17 +328,24 @@ impl Explainer<'_> {
                 .name
                 .as_ref()
                 .and_then(|name| catalog.topics.get(name));
-            let subscriptions =
-                catalog.subscriptions_at(topic.id, route.map(|route| &**route), revision);
+            let mut subscriptions = BTreeMap::new();
+            for moment in &moments {
+                let route = route.map(|route| &**route);
+                for (name, stored) in catalog.subscriptions_at(topic.id, route, moment.revision) {
+                    subscriptions.insert((name, *moment), stored);
+                }
+            }
 
-            for stored in subscriptions.into_values() {
+            for ((_, moment), stored) in subscriptions {
                 // A filter may have to read a megabyte of data.
                 tokio::task::yield_now().await;
 
                 // During a change, the subscription may differ on the event's side, or be missing.
-                let on_event_side = self.sides.resolve(stored, revision);
+                self.sides = self.published.at(moment);
+                let on_event_side = self.sides.resolve(stored, moment.revision);
                 let subscription = on_event_side.as_deref().unwrap_or(stored);
-                let recorded = decisions.remove(&subscription.id).unwrap_or_default();
+                let recorded = decisions.remove(&(subscription.id, moment));
+                let recorded = recorded.unwrap_or_default();
                 if recorded.is_empty()
                     && on_event_side.is_some()
                     && reports_filtered(&subscription.id)
@@ -557,21 +563,4 @@ fn has_logged(decision: &SubscriptionDecision, publish_topic: &Name, line: &LogL
     };
     let topic = decision.topic.as_ref().unwrap_or(publish_topic);
     topic.as_str() == line_topic && name.as_str() == line_name
-}
-
-/// Groups the decisions of a record by subscription. The event may have reached one several times.
-fn by_subscription(record: &Decisions) -> BTreeMap<SubscriptionId, Vec<RecordedDecision>> {
-    let mut grouped = BTreeMap::<_, Vec<RecordedDecision>>::new();
-    for (decision, entries, parked) in record.each() {
-        let recorded = RecordedDecision {
-            decision: decision.clone(),
-            entries: entries.to_vec(),
-            parked,
-        };
-        grouped
-            .entry(decision.subscription)
-            .or_default()
-            .push(recorded);
-    }
-    grouped
 }

@@ -6,6 +6,7 @@ use millrace_model::catalog::{Catalog, RoutingChange, Subscription, TopicRoute};
 use millrace_model::rollout::change::{Acceptance, ChangeState, Side};
 use millrace_model::{Account, Decisions, Event, Feature, Pipeline, Query, Revision};
 
+use super::Moment;
 use crate::rollout::changes::is_handed_over;
 use crate::{Observe, ServiceError};
 
@@ -47,14 +48,24 @@ impl Observe<'_> {
 
 impl<'c> EventSides<'c> {
     /// Takes an event that the redo of a change has corrected as accepted at that time.
-    pub(super) fn after_redo(mut self, decisions: &[Decisions]) -> Self {
+    pub(super) fn after_redo(self, decisions: &[Decisions]) -> Self {
+        let first = decisions.first();
+        first.map_or(self, |record| self.at(Moment::of(record)))
+    }
+
+    /// Returns the sides for a decision. A redo takes the event as accepted at its own time.
+    pub(super) fn at(mut self, moment: Moment) -> Self {
         if let Some(accepted) = &mut self.accepted
-            && let Some(revision) = decisions.first().and_then(Decisions::corrected_at)
+            && moment.is_redo
         {
-            accepted.revision = revision;
+            accepted.revision = moment.revision;
             accepted.is_tried = false;
         }
         self
+    }
+
+    pub(super) fn revision(self) -> Option<Revision> {
+        Some(self.accepted?.revision)
     }
 
     /// Returns a subscription of `revision` as the event met it, if it did.

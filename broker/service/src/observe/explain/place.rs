@@ -67,8 +67,7 @@ impl Explainer<'_> {
         id: QueueId,
         sequence: u64,
     ) -> Result<DeliveryStatus, ServiceError> {
-        let queue =
-            subscription.and_then(|subscription| destination_queue(self.catalog, subscription, id));
+        let queue = destination_queue(self.catalog, subscription, id);
         if queue.as_ref().is_some_and(|name| name.account().is_some()) {
             // What becomes of the event there is the business of the other account.
             return Ok(DeliveryStatus {

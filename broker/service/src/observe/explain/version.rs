@@ -82,23 +82,23 @@ pub(super) fn destination_topic(
     VisitedTopic { id, name }
 }
 
-/// Finds the name of the queue `id` among the destinations of a subscription. A queue that was
-/// deleted since is known only if the subscription had no other.
+/// Finds the name of the queue `id`. One of another account, or one that was deleted since, is
+/// known only from the destinations of the subscription.
 pub(super) fn destination_queue(
     catalog: &Catalog,
-    subscription: &Subscription,
+    subscription: Option<&Subscription>,
     id: QueueId,
 ) -> Option<Name> {
-    let destinations = subscription.settings.config.all_destinations();
-    let names = destinations.filter_map(|to| match to {
-        DestinationRef::Queue(name) => Some(name),
-        DestinationRef::Topic(_) => None,
-    });
-    let names: Vec<&Name> = names.collect();
+    let configs = subscription.iter().map(|known| &known.settings.config);
+    let destinations = configs.flat_map(|config| config.all_destinations());
+    let names = Vec::from_iter(destinations.filter_map(|to| to.queue()));
 
     let has_id = |name: &Name| catalog.queues.get(name).is_some_and(|queue| queue.id == id);
-    match (names.iter().find(|name| has_id(name)), &names[..]) {
-        (Some(name), _) | (None, [name]) => Some((*name).clone()),
-        _ => None,
-    }
+    let own_name = || {
+        let name = &catalog.whole_queue(id)?.name;
+        name.account().is_none().then_some(name)
+    };
+    let only_name = names.first().copied().filter(|_| names.len() == 1);
+    let name = names.iter().copied().find(|name| has_id(name));
+    name.or_else(own_name).or(only_name).cloned()
 }
