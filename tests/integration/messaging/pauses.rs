@@ -46,7 +46,7 @@ fn a_resume_prints_how_to_deliver_the_parked_events() {
         "subscription update t s --paused false",
     ] {
         let text = broker.cli(resume).run().exits(0).text();
-        assert_contains(&text, "2 events still parked; `millrace parked redrive");
+        assert_contains(&text, "2 events still parked; `millrace retry");
     }
     broker.cli("parked redrive t/s").ok();
     assert_eq!(counter(&client, "q", "ready"), 2);

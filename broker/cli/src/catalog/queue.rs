@@ -217,7 +217,7 @@ pub(super) async fn retry(
         (0, Some(sequence)) => bail!("event {sequence} of {name} is not waiting for a retry"),
         (0, None) => format!(
             "no event of {name} has a retry delay; pushes that were backing off resume now, unless \
-             you have paused them"
+             you have paused them. For dead letters, use `retry --dead`"
         ),
         (retried, _) => format!("{} of {name} due now", output::count(retried, "event")),
     };

@@ -155,8 +155,16 @@ impl RetryArgs {
 /// Returns the queue that has the dead letters of `name`, unless `name` holds dead letters itself.
 /// A caller who may not read the queue must name the dead-letter queue.
 async fn dead_letter_queue_of(client: &mut Client, name: &str) -> Option<String> {
-    let queue: Queue = client.get_as(queue::endpoint(name)).await.ok()?;
-    let dead_letter_queue = queue.dead_letter?.queue;
+    let queue = client.get_as::<Queue>(queue::endpoint(name)).await;
+    if queue
+        .as_ref()
+        .is_err_and(|error| failure::has_code(error, "forbidden"))
+    {
+        failure::note(&format!(
+            "you may not read the settings of {name}, so it is taken as the dead-letter queue"
+        ));
+    }
+    let dead_letter_queue = queue.ok()?.dead_letter?.queue;
 
     let oldest = queue::endpoint(name)
         .then("messages")

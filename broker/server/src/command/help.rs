@@ -106,15 +106,7 @@ pub(super) fn without_succeeded(mut command: Command) -> Command {
             parent.mut_subcommand(name, |older| older.hide(true))
         });
     }
-
-    command.mut_subcommand("queue", |queue| {
-        queue.mut_subcommand("dead-letters", |letters| {
-            letters.mut_args(|option| match option.get_long() {
-                Some("redrive" | "to") => option.hide(true),
-                _ => option,
-            })
-        })
-    })
+    command
 }
 
 fn about(command: &Command, name: &str) -> String {

@@ -140,5 +140,8 @@ fn the_help_lists_redo_resend_and_retry_but_no_older_command() {
         let own_help = cli(parent).args([older, "--help"]).ok();
         assert_contains(&own_help, &format!("Usage: millrace {parent} {older}"));
     }
-    assert!(!cli("queue dead-letters --help").ok().contains("--redrive"));
+    assert_contains(
+        &cli("queue dead-letters --help").ok(),
+        "as `retry --dead` does",
+    );
 }

@@ -78,7 +78,7 @@ pub(crate) struct DeadLetterArgs {
     name: String,
     #[command(flatten)]
     selection: Selection,
-    /// Move the selected dead letters back to their source queues
+    /// Move the selected dead letters back to their source queues, as `retry --dead` does
     #[arg(long)]
     redrive: bool,
     /// With --redrive, move them to this queue instead

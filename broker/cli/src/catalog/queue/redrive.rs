@@ -83,9 +83,14 @@ impl RedriveArgs {
         let text = format!("{} moved from {}", output::count(moved, "event"), self.name);
         out.done(&text, &json!({ "moved": moved }))?;
 
-        let (ready_now, delayed) = match self.counters(client).await? {
-            Some(counters) => (counters.ready, counters.delayed),
-            None => (0, 0),
+        let (ready_now, delayed) = match self.counters(client).await {
+            Ok(Some(counters)) => (counters.ready, counters.delayed),
+            Ok(None) => (0, 0),
+            Err(error) if failure::has_code(&error, "forbidden") => {
+                failure::note("without `queue:get`, it cannot be checked whether any are left");
+                return Ok(());
+            }
+            Err(error) => return Err(error),
         };
         if delayed > 0 && moved < limit {
             let events = output::count(delayed, "delayed event");
