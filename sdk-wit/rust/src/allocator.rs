@@ -225,7 +225,8 @@ mod tests {
         drop(first);
 
         assert!(kept_bytes() >= before + 100);
-        assert_eq!(vec![2_u8; 99].as_ptr(), address);
+        let second = vec![2_u8; 99];
+        assert_eq!(second.as_ptr(), address);
     }
 
     #[test]
