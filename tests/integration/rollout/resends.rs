@@ -327,7 +327,7 @@ fn a_rewind_or_resend_of_kept_copies_has_an_end_and_a_dry_run() {
         .arg(&start)
         .run()
         .exits(1);
-    assert_contains(&declined.stdout, "not from a retained event: 9");
+    assert_contains(&declined.stdout, "sent directly: 9");
     assert_contains(&declined.stderr, "--kept");
 
     let kept = format!("resend mail --kept --from-time {start} --to-time {end}");
@@ -364,12 +364,12 @@ fn an_ack_that_came_after_the_last_lease_is_selected_too() {
     publish_orders(&client, 0..2);
     let messages = lease(&client, "mail", 2);
     let end_now = json!({"visibility_seconds": 0});
-    settle(&client, "mail", "extend", &messages, end_now).with(200);
+    settle(&client, "mail", "extend", &messages, end_now).expect(200);
     let start = mark_time();
 
     // The other dead letter is acked by a consumer of the dead-letter queue.
     let late = json!({"late": true});
-    settle(&client, "mail", "ack", &messages[..1], late).with(200);
+    settle(&client, "mail", "ack", &messages[..1], late).expect(200);
     consume(&client, "dead", 1);
     let report = resend(broker.url(), &format!("--acked-from {start}"));
 

@@ -14,7 +14,7 @@ use super::queue::{self, rewind::RewindArgs};
 use super::search::Conditions;
 use crate::client::repair::Stepping;
 use crate::client::{Client, ClientArgs};
-use crate::failure::Verdict;
+use crate::failure::{self, Verdict};
 use crate::input::values::{Admission, time};
 use crate::output::{self, Output};
 
@@ -95,6 +95,7 @@ impl ResendArgs {
             return self.restore_kept(&mut client, out).await;
         }
 
+        self.warn_of_running_consumers(&mut client).await;
         let stepping = Stepping {
             verb: if self.dry_run {
                 "counting"
@@ -124,14 +125,24 @@ impl ResendArgs {
         outcome?;
 
         if report.is_empty() {
-            let text = format!(
-                "no message of {} matches among the retained events. Direct sends have no retained \
-                 event: see --kept",
-                self.queue
-            );
+            let text = format!("{} got no retained event that matches", self.queue);
             return Err(Verdict::new(NOT_FOUND, text).into());
         }
         Ok(())
+    }
+
+    /// A consumer can take the later messages of a FIFO key between two steps.
+    async fn warn_of_running_consumers(&self, client: &mut Client) {
+        let Ok(queue) = client.get(queue::endpoint(&self.queue)).await else {
+            return;
+        };
+        if queue["kind"] == "fifo" && queue["paused"] != true {
+            let pause = client.hints.command("queue pause", &[&self.queue]);
+            failure::note(&format!(
+                "running consumers can take later messages of a key before the resent ones; to \
+                 keep the order, run `{pause}` first"
+            ));
+        }
     }
 
     /// Returns the request for the first step.

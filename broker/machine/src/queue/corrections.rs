@@ -87,7 +87,12 @@ fn group_by_key(
             .and_then(|origin| acceptances.get_key_value(&origin));
         match corrected {
             Some((origin, accepted_at)) if sequence >= order.unread_from => {
-                key.corrections.push((sequence, *origin, *accepted_at));
+                let place = if order.is_resend {
+                    origin.previous()
+                } else {
+                    *origin
+                };
+                key.corrections.push((sequence, place, *accepted_at));
             }
             _ => key.others.push((sequence, entry)),
         }

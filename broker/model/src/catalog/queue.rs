@@ -5,13 +5,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ResourcePolicy, Versioned, admits};
-use crate::Timestamp;
 use crate::auth::access::{AccessRequest, Action, Resource};
 use crate::base::id::{GroupId, QueueId, Revision};
 use crate::base::name::Name;
 use crate::config::queue::QueueConfig;
 use crate::messaging::partition;
 use crate::messaging::receipt::Receipt;
+use crate::{Lane, QueueKind, Timestamp};
 
 /// A queue of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,6 +135,15 @@ impl Queue {
                 .raised_from
                 .unwrap_or(self.partition_count()),
         ))
+    }
+
+    /// Whether the messages of a FIFO key can be in two partitions, while partitions are being added.
+    #[must_use]
+    pub fn is_handing_over(&self, lane: Lane) -> bool {
+        let owner_among = |count| partition::owner(lane.0, count);
+        let old_owner = self.partitioning.raised_from.map(owner_among);
+        self.settings.config.kind == QueueKind::Fifo
+            && old_owner.is_some_and(|old| old != owner_among(self.partition_count()))
     }
 
     /// The group that deliveries are sent to. During a move this is the old group, which forwards

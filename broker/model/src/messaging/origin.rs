@@ -16,6 +16,14 @@ pub struct Origin {
 }
 
 impl Origin {
+    /// The event before this one. A resent message takes its place in a FIFO key, since it was
+    /// consumed before those of its own event that still wait.
+    #[must_use]
+    pub fn previous(self) -> Self {
+        let sequence = self.sequence.saturating_sub(1);
+        Self { sequence, ..self }
+    }
+
     /// Whether a message of this event, which was accepted at `accepted_at`, belongs before one with
     /// the origin `other` that was accepted at `other_at`. Within a topic, the sequences decide.
     #[must_use]

@@ -27,8 +27,8 @@ pub struct ResendRequest {
     #[serde(with = "text::optional")]
     #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
     pub acked_from: Option<Timestamp>,
-    /// Only those that were acknowledged before this time. Without it, messages that were resent
-    /// since `acked_from` are left.
+    /// Only those that were acknowledged before this time. If it is absent or in the future,
+    /// messages that were resent since `acked_from` are left.
     #[serde(with = "text::optional")]
     #[schema(value_type = Option<String>, format = DateTime, nullable = false)]
     pub acked_to: Option<Timestamp>,
@@ -50,7 +50,7 @@ pub struct ResendRequest {
     #[serde(deserialize_with = "crate::whole::optional")]
     #[schema(minimum = 1, maximum = 4_294_967_295_u32)]
     pub limit: Option<u32>,
-    /// The `id` of an interrupted resend. What it has sent is not sent again.
+    /// The `id` of an interrupted resend of the same selection, which then doubles nothing.
     #[schema(pattern = "^[0-9a-f]{16}$")]
     pub resume: Option<String>,
     /// `next` of the previous step. Send the other fields again with it.
@@ -93,7 +93,7 @@ pub struct ResendStep {
     pub not_routed: u64,
     /// Left, because a schema or plugin in force fails on their events, or a subscription is paused.
     pub failed: u64,
-    /// Acknowledged messages without a retained event: direct sends, and outputs of timers.
+    /// Acknowledged messages that were sent directly, and so have no retained event.
     pub without_event: u64,
     /// What else was left, or may be missing from the selection.
     pub unknown: Unknowns,

@@ -58,7 +58,7 @@ fn a_resend_refuses_an_empty_or_invalid_selection() {
     let backwards = format!("resend mail --from-time {end} --to-time {start}");
     assert_contains(&broker.cli(&backwards).run().failed(), "after its start");
     let unmatched = broker.cli("resend mail order-9").run().exits(1);
-    assert_contains(&unmatched.stderr, "no message of mail matches");
+    assert_contains(&unmatched.stderr, "mail got no retained event");
     assert_contains(&broker.cli("resend post 1").run().failed(), "post");
 
     // Without a history, the times of the acks are unknown.
@@ -99,6 +99,9 @@ fn a_resend_needs_redrive_and_peek_only_for_a_filter_or_acks() {
             .each_ref()
             .map(|request| caller.post(RESEND, request));
         assert_eq!(first_steps.map(|step| step.status), statuses, "{name}");
+
+        let by_filter = caller.post(RESEND, &requests[2]);
+        assert!(by_filter.status == 200 || !by_filter.text().contains("orders"));
 
         // Another caller's position gives no rights.
         for (request, status) in requests.iter().zip(statuses) {

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use super::{acked_orders, assert_arrivals, counts, place_mail, resend, set_up};
 use crate::observe::history_of_exits::{SOON, handle, lease, mark_time, route, row};
 use crate::scene::{
-    audit, await_counter, consume, counter, publish, queue, subscribe, three_groups, topic,
+    audit, await_counter, consume, counter, publish, queue, queue_with, subscribe, three_groups,
+    topic,
 };
 
 /// Sends the outputs of a jq rule to `mail`.
@@ -79,6 +80,83 @@ fn a_resend_sends_only_the_selected_pieces_of_a_split() {
     let report = resend(broker.url(), &format!("--from-time {published_from}"));
     assert_eq!(report["waiting"], 1, "{report}");
     assert_arrivals(&client, 1..4);
+}
+
+#[test]
+fn a_resend_sends_the_acked_content_after_renames_and_reorderings() {
+    let rule = |name: &str, jq: &str| format!("orders/{name}: {{jq: '{jq}', to: {{queue: mail}}}}");
+    let pair = |first: &str, second: &str| [rule(first, ".[0]"), rule(second, ".[1]")].join(", ");
+
+    for (before, after, expected) in [
+        (pair("a", "b"), pair("y", "x"), json!([2])),
+        (pair("a", "b"), rule("x", ".[1]"), json!([2])),
+        (pair("a", "b"), rule("x", ".[0]"), json!([])),
+        (rule("a", ".[]"), rule("a", "reverse[]"), json!([2])),
+        (rule("a", ".[]"), rule("a", ".[] * 10"), json!([20])),
+        (rule("a", ".[]"), rule("a", "0, .[]"), json!([])),
+    ] {
+        let broker = Broker::start_with_one_group();
+        let client = broker.client();
+        route(&broker, &before);
+        publish(&client, "orders", &json!([1, 2]));
+        handle(&client, "mail", "ack", 1);
+        let acked_from = mark_time();
+        assert_eq!(arrivals(&client, 1), json!([2]));
+
+        route(&broker, &after);
+        let report = resend(broker.url(), &format!("--acked-from {acked_from}"));
+        let count = expected.as_array().unwrap().len();
+        assert_eq!(report["sent"], count, "{after}: {report}");
+        assert_eq!(arrivals(&client, count), expected, "{after}");
+    }
+}
+
+#[test]
+fn a_resent_piece_precedes_the_waiting_pieces_of_its_event() {
+    let broker = Broker::start_with_one_group();
+    let client = broker.client();
+    queue_with(&client, "mail", &json!({"kind": "fifo"}));
+    broker
+        .cli("subscription create orders s --to mail --create-missing --jq .[]")
+        .ok();
+    let start = mark_time();
+    for pieces in [json!([1, 2]), json!([3, 4, 5]), json!([6])] {
+        publish(&client, "orders", &pieces);
+    }
+    handle(&client, "mail", "ack", 4);
+
+    let report = resend(broker.url(), &format!("--acked-from {start}"));
+    assert_eq!(counts(&report), "selected 4, sent 4");
+    assert_eq!(arrivals(&client, 6), json!([1, 2, 3, 4, 5, 6]));
+}
+
+#[test]
+fn a_redo_leaves_the_other_decisions_with_their_names_and_versions() {
+    let broker = Broker::start();
+    let client = broker.client();
+    let route_with = |name: &str, mail: &str, other: &str| {
+        let mail = format!("orders/{name}: {{jq: '{mail}', to: {{queue: mail}}}}");
+        let other = format!("orders/other: {{jq: '{other}', to: {{queue: other}}}}");
+        route(&broker, &format!("{mail}, {other}"));
+    };
+    route_with("old", "{card}", "{}");
+    publish(&client, "orders", &json!({"n": 1, "card": "4111"}));
+
+    for (name, other, expected) in [
+        ("old", "{n}", ["old 1 mail", "other 2 other"]),
+        ("new", "{card}", ["old mail", "other 3 other"]),
+    ] {
+        route_with(name, "{n}", other);
+        broker.cli("redo --on orders/other --from 1").ok();
+
+        let event = client.read("/v1/topics/orders/events/1?explain=true");
+        let decisions = event["subscriptions"].as_array().unwrap().iter();
+        let decisions = decisions.map(|decision| {
+            let queue = row(&decision["to"][0], "queue");
+            format!("{} {queue}", row(decision, "name version"))
+        });
+        assert_eq!(Vec::from_iter(decisions), expected, "{event}");
+    }
 }
 
 #[test]

@@ -215,3 +215,85 @@ fn a_resend_counts_the_messages_whose_events_are_no_longer_retained() {
     assert_eq!(report["gaps"][0]["missing"], 200 - kept);
     assert_arrivals(&client, 250 - kept..250);
 }
+
+#[test]
+fn a_resume_refuses_a_mistyped_id_and_another_selection() {
+    let broker = Broker::start();
+    let client = broker.client();
+    set_up(&client, &json!({}));
+    let selection = acked_orders(&client, 0..3);
+    let id = row(&resend(broker.url(), &selection), "id");
+    assert_arrivals(&client, 0..3);
+
+    let mistyped = format!("{:016x}", u64::from_str_radix(&id, 16).unwrap() ^ 1);
+    let resume = broker.cli("resend mail --resume").arg(&mistyped);
+    assert_contains(&resume.line(&selection).run().failed(), "not the id");
+
+    // The check has 12 bits, so one in 4,096 other selections passes it.
+    let mut others = ["2020-01-01", "2020-01-02", "2020-01-03"].into_iter();
+    assert!(others.any(|day| {
+        let resume = broker.cli("resend mail --dry-run --resume").arg(&id);
+        let output = resume.arg("--from-time").arg(day).run();
+        output.stderr.contains("not the id")
+    }));
+    assert_eq!(counter(&client, "mail", "ready"), 0);
+}
+
+#[test]
+fn a_period_of_acks_that_ends_in_the_future_is_resent_once() {
+    let broker = Broker::start();
+    let client = broker.client();
+    set_up(&client, &json!({}));
+    let selection = format!("--acked-from {} --acked-to 2100-01-01", mark_time());
+    acked_orders(&client, 0..3);
+    resend(broker.url(), &selection);
+    assert_arrivals(&client, 0..3);
+
+    let report = resend(broker.url(), &selection);
+    assert_eq!(counts(&report), "selected 3, already_sent 3");
+}
+
+#[test]
+fn a_resend_keeps_the_order_of_keys_that_change_their_partition() {
+    let broker = three_groups();
+    let client = broker.client();
+    set_up(
+        &client,
+        &json!({"kind": "fifo", "deduplication_by_key": true}),
+    );
+    let selection = acked_orders(&client, 0..32);
+    publish_orders(&client, 32..64);
+    broker.cli("queue update mail --partitions 4").ok();
+    publish_orders(&client, 64..96);
+
+    // Whether or not it had to wait for the handover, no key may be out of order.
+    let command = broker.cli("resend mail --wait 1 --output json");
+    let report = command.line(&selection).run();
+    let report: Value = serde_json::from_str(&report.stdout).unwrap();
+    let count = 64 + report["sent"].as_u64().unwrap();
+    await_counter(&client, "mail", "ready", count, SOON);
+    let mut arrived = numbers(&consume(&client, "mail", count.try_into().unwrap()));
+    arrived.sort_by_key(|number| number % 16);
+    assert!(
+        arrived.is_sorted_by_key(|number| (number % 16, *number)),
+        "{arrived:?}"
+    );
+}
+
+#[test]
+fn a_resend_says_that_a_topic_retains_nothing() {
+    let broker = Broker::start();
+    let client = broker.client();
+    set_up(&client, &json!({}));
+    client.update("/v1/topics/orders", &json!({"retention_bytes": 0}));
+    let start = mark_time();
+    acked_orders(&client, 0..3);
+
+    for (option, expected) in [
+        ("from-time", "no_history 1"),
+        ("acked-from", "no_history 3"),
+    ] {
+        let report = resend(broker.url(), &format!("--{option} {start}"));
+        assert_eq!(counts(&report), expected);
+    }
+}

@@ -168,10 +168,7 @@ impl Report {
                 "left, since a rule fails on them or is paused",
                 counts.failed,
             ),
-            (
-                "acknowledged too, but not from a retained event",
-                counts.without_event,
-            ),
+            ("acknowledged too, but sent directly", counts.without_event),
         ] {
             if count > 0 {
                 lines.push(format!("  {label}: {count}"));
@@ -210,9 +207,17 @@ impl Report {
         if self.lost_responses > 0 && counts.already_sent > 0 {
             failure::note("a response was lost: its messages count as already sent again");
         }
-        let is_open_ended = args.acked_from.is_some() && args.acked_to.is_none();
-        if is_open_ended && args.resume.is_none() && counts.already_sent > 0 {
-            failure::note("to send those that were already sent once more, add --acked-to");
+        if self.lost_responses == 0 && args.resume.is_none() && counts.already_sent > 0 {
+            failure::note(
+                "to send once more what an earlier resend has sent, start the period after it",
+            );
+        }
+        let text_count = args.texts.len() as u64;
+        if self.finished && (1..text_count).contains(&counts.selected) {
+            failure::note(&format!(
+                "you gave {text_count} texts, but fewer messages match; `{}` shows each event",
+                hints.command("find", &[])
+            ));
         }
         if counts.dead_letters > 0 {
             let command = hints.command("retry --dead", &[&self.queue]);

@@ -41,6 +41,7 @@ pub(crate) fn correct(line: &Line<'_>, group: &Group, format: FormatVersion) -> 
         events: appended,
         later: Vec::from_iter(list(line, "later").map(|word| word.parse().unwrap())),
         unread_from: line.number("from").unwrap(),
+        is_resend: false,
     });
     let revision = line.number("revision").map(Revision);
     let command = CorrectEvents {

@@ -50,6 +50,9 @@ pub struct RestoreOrder {
     pub later: Vec<u64>,
     /// The first entry that `later` does not cover. The corrections are behind it.
     pub unread_from: u64,
+    /// Whether the corrections are resent, and so precede the waiting messages of their own events.
+    /// Needs [`Feature::History`](crate::Feature).
+    pub is_resend: bool,
 }
 
 /// The correction of one event.
@@ -165,6 +168,7 @@ mod tests {
             events: vec![(4, Timestamp(900))],
             later: vec![6, 300],
             unread_from: 301,
+            is_resend: true,
         };
         let mut commands = Vec::new();
         for orders in [None, Some(vec![]), Some(vec![order])] {

@@ -89,6 +89,7 @@ impl Followers {
                 events: events.remove(&queue)?,
                 later: later.into_iter().collect(),
                 unread_from: order.unread_from(queue),
+                is_resend: false,
             })
         });
         orders.collect()

@@ -33,6 +33,10 @@ use crate::base::lookup;
 use crate::rollout::rehearse::rehearsal::READ_BYTES;
 use crate::{Messaging, Principal, Rollout, ServiceError};
 
+/// The refusal for a topic whose name the caller may not know.
+const HIDDEN_TOPIC: &str = "this selection needs `topic:peek` on every topic that leads to the \
+                            queue: name only your own topics, or select by time";
+
 /// One run of a resend. All names are full names.
 struct Run {
     id: RunId,
@@ -129,12 +133,13 @@ impl Rollout<'_> {
         let scope = Scope::new(catalog, account, Target::Queue(name), options, None);
         let topics = selection::topics(&scope, &request)?;
 
+        let selection = selection::fingerprint(queue.id, &request);
         let id = match (position, &request.resume) {
             (Some(position), _) => position.run,
-            (None, Some(text)) => RunId::parse(text, "/resume")?,
+            (None, Some(text)) => RunId::resumed(text, selection)?,
             (None, None) => {
                 let now = self.latest_time(&queue, &topics).await?;
-                RunId::new(now, self.context.nonce())
+                RunId::new(now, self.context.nonce(), selection)
             }
         };
         Ok(Run {
@@ -182,9 +187,15 @@ impl Rollout<'_> {
         if request.filter.is_some() || request.admission == Some(AdmissionChoice::Skip) {
             for route in &run.topics {
                 let topic = route.topic.name.short(account);
-                self.auth()
-                    .authorize(principal, Action::Peek, Resource::Topic(topic.as_str()))
-                    .await?;
+                let resource = Resource::Topic(topic.as_str());
+                let is_hidden = !self.auth().may_get(principal, resource);
+                let result = self.auth().authorize(principal, Action::Peek, resource);
+                match result.await {
+                    Err(error) if error.code() == "forbidden" && is_hidden => {
+                        return Err(ServiceError::problem("", "forbidden", HIDDEN_TOPIC));
+                    }
+                    result => result?,
+                }
             }
         }
         Ok(())

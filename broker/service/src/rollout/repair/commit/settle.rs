@@ -241,6 +241,11 @@ impl<'w> Writer<'w> {
                 let missing = &part.missing[index];
                 let event = &draft.examined.record.event;
                 let arrival = self.arrival(event, missing.subscription, &missing.wanted.delivery);
+                if self.queue(missing.queue())?.is_handing_over(arrival.lane) {
+                    part.held = Some(OUT_OF_ORDER);
+                    continue;
+                }
+
                 let known = &mut targets.followers;
                 match known
                     .find(self.rollout, pass.order, queue, &arrival)

@@ -30,8 +30,57 @@ struct Share {
     new: Vec<(usize, Wanted)>,
 }
 
+impl Share {
+    /// Returns whether both sides are equally long, and no content has changed its position.
+    fn keeps_positions(&self, content_of: impl Fn(Place) -> u64) -> bool {
+        let old = Vec::from_iter(self.old.iter().copied().map(content_of));
+        let new = self.new.iter().map(|(_, new)| new.message.content_hash);
+
+        let stays = |(recorded, new): (&u64, u64)| *recorded == new || !old.contains(&new);
+        old.len() == self.new.len() && old.iter().zip(new).all(stays)
+    }
+
+    fn pair_by_position(self, content_of: impl Fn(Place) -> u64) -> Vec<Replacement> {
+        let pairs = self.old.into_iter().zip(self.new);
+        let replacements = pairs.map(|(place, new)| Replacement {
+            old: vec![place],
+            differs: content_of(place) != new.1.message.content_hash,
+            new: vec![new],
+        });
+        replacements.collect()
+    }
+
+    /// Removes the messages whose content is on both sides. It takes none if that would leave new
+    /// messages that replace nothing.
+    fn take_equal(&mut self, content_of: impl Fn(Place) -> u64) -> Vec<Replacement> {
+        if self.new.len() > self.old.len() {
+            return Vec::new();
+        }
+
+        let mut replacements = Vec::new();
+        self.old.retain(|place| {
+            let mut contents = self.new.iter().map(|(_, new)| new.message.content_hash);
+            let index = contents.position(|content| content == content_of(*place));
+            replacements.extend(index.map(|index| Replacement {
+                old: vec![*place],
+                new: vec![self.new.remove(index)],
+                differs: false,
+            }));
+            index.is_none()
+        });
+        replacements
+    }
+
+    /// Replaces all messages together, since nothing says which new one stands for which old one.
+    fn into_replacement(self) -> Option<Replacement> {
+        let Self { old, new } = self;
+        let differs = true;
+        (!old.is_empty()).then_some(Replacement { old, new, differs })
+    }
+}
+
 /// Finds what takes the place of each current message in `queue`. A message that the routing in
-/// force no longer sends is in a copy without new ones.
+/// force no longer sends is in a replacement without new ones.
 pub(super) fn pair(
     history: &History,
     (entries, stored): (&[Entry], &Input),
@@ -63,22 +112,21 @@ pub(super) fn pair(
         moved.new.extend(share.new);
     }
 
+    let content_of = |(entry, index): Place| {
+        let recorded = entries[entry].messages[index].content_hash;
+        stored.resolve(recorded)
+    };
     let mut copies = Vec::new();
-    for Share { old, new } in shares.into_values().chain([moved]) {
-        if old.len() == new.len() {
-            copies.extend(old.into_iter().zip(new).map(|(place, new)| {
-                let recorded = entries[place.0].messages[place.1].content_hash;
-                Replacement {
-                    old: vec![place],
-                    differs: stored.resolve(recorded) != new.1.message.content_hash,
-                    new: vec![new],
-                }
-            }));
-        } else if !old.is_empty() {
-            let differs = true;
-            copies.push(Replacement { old, new, differs });
+    for mut share in shares.into_values() {
+        if share.keeps_positions(content_of) {
+            copies.extend(share.pair_by_position(content_of));
+        } else {
+            copies.extend(share.take_equal(content_of));
+            copies.extend(share.into_replacement());
         }
     }
+    copies.extend(moved.take_equal(content_of));
+    copies.extend(moved.into_replacement());
 
     // The record has the messages in the order in which they were sent.
     copies.sort_by_key(|copy| copy.old[0]);

@@ -13,6 +13,7 @@ use millrace_model::{Timestamp, TopicId, limit};
 use super::Run;
 use super::acks::Acks;
 use super::position::Position;
+use super::source::NOT_ON_RECORD;
 use crate::messaging::exits::reader::{ExitCursor, ExitReader};
 use crate::{Rollout, ServiceError};
 
@@ -44,6 +45,13 @@ impl Run {
         if let Some(times) = self.ack_times() {
             self.narrow_to_acks(rollout, times, &mut spans, &mut results)
                 .await?;
+        } else {
+            let topics = self.topics.iter().map(|route| &route.topic.settings.config);
+            let count = topics.filter(|config| config.retention_bytes == 0).count();
+            let detail = "topics that lead to the queue, but retain no events";
+            results
+                .unknown
+                .add_described(UnknownReason::NoHistory, count as u64, detail);
         }
 
         let mut position = Position {
@@ -186,8 +194,12 @@ impl Run {
                     let events = acked.entry(origin.topic).or_insert(sequence..sequence);
                     *events = events.start.min(sequence)..events.end.max(sequence + 1);
                 }
-                None if self.request.topics.is_empty() => results.without_event += 1,
-                None => {}
+                None if !self.request.topics.is_empty() => {}
+                None if exit.stamp.is_some() => results.without_event += 1,
+                None => {
+                    let unknown = &mut results.unknown;
+                    unknown.add_described(UnknownReason::NoHistory, 1, NOT_ON_RECORD);
+                }
             }
         }
 

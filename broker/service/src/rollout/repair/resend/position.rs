@@ -4,24 +4,47 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
+use millrace_model::messaging::output;
 use millrace_model::{Timestamp, TopicId};
 
 use crate::ServiceError;
 
 /// The bits of an id that tell runs of the same millisecond apart.
-const RANDOM_BITS: u32 = 20;
+const RANDOM_BITS: u32 = 8;
+
+/// The last bits of an id, which check the others and the selection.
+const CHECK_BITS: u32 = 12;
 
 /// Identifies a run, and holds the time at which it began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RunId(pub(super) u64);
 
 impl RunId {
-    pub(super) fn new(began_at: Timestamp, random: u64) -> Self {
-        Self((began_at.0 << RANDOM_BITS) | (random % (1 << RANDOM_BITS)))
+    /// `selection` is the fingerprint of what the run selects.
+    pub(super) fn new(began_at: Timestamp, random: u64, selection: u64) -> Self {
+        let stem = (began_at.0 << RANDOM_BITS) | (random % (1 << RANDOM_BITS));
+        Self::with_check(stem, selection)
+    }
+
+    fn with_check(stem: u64, selection: u64) -> Self {
+        let checked = [stem.to_le_bytes(), selection.to_le_bytes()];
+        let check = output::byte_hash(checked.as_flattened()) % (1 << CHECK_BITS);
+        Self((stem << CHECK_BITS) | check)
+    }
+
+    /// Reads the id of a run to resume. Under a mistyped one, everything would be sent again.
+    pub(super) fn resumed(text: &str, selection: u64) -> Result<Self, ServiceError> {
+        let id = Self::parse(text, "/resume")?;
+        if id == Self::with_check(id.0 >> CHECK_BITS, selection) {
+            return Ok(id);
+        }
+        let detail = "is not the id of a resend of this selection: check the id, and repeat the \
+                      selection unchanged";
+        Err(ServiceError::problem("/resume", "invalid_value", detail))
     }
 
     /// Returns the inverse of `to_string`. `pointer` names the field of the request.
-    pub(super) fn parse(text: &str, pointer: &str) -> Result<Self, ServiceError> {
+    fn parse(text: &str, pointer: &str) -> Result<Self, ServiceError> {
         let is_hex = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         match u64::from_str_radix(text, 16) {
             Ok(id) if is_hex => Ok(Self(id)),
@@ -36,7 +59,7 @@ impl RunId {
     /// Returns the end of every period that the run selects. So a resumed run takes no more events,
     /// and none takes the acks of its own messages.
     pub(super) fn horizon(self) -> Timestamp {
-        Timestamp(self.0 >> RANDOM_BITS).plus_ms(1)
+        Timestamp(self.0 >> (RANDOM_BITS + CHECK_BITS)).plus_ms(1)
     }
 }
 
@@ -104,7 +127,7 @@ mod tests {
     #[test]
     fn a_position_is_read_as_it_was_written() {
         let position = Position {
-            run: RunId::new(Timestamp(1_800_000_000_000), u64::MAX),
+            run: RunId::new(Timestamp(1_800_000_000_000), u64::MAX, 7),
             unread: [(TopicId(3), 5..9), (TopicId(4), 1..2)].into(),
         };
 

@@ -1,12 +1,15 @@
 //! Checks the conditions of a resend, and turns them into periods and topics.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use millrace_model::Timestamp;
 use millrace_model::catalog::TopicRoute;
 use millrace_model::messaging::decision::Resent;
+use millrace_model::messaging::output;
 use millrace_model::rollout::resend::ResendRequest;
+use millrace_model::{QueueId, Timestamp};
+use serde_json::json;
 
 use super::Run;
 use crate::messaging::search::Matcher;
@@ -65,6 +68,19 @@ pub(super) fn topics(
     Ok(routes)
 }
 
+/// Returns a hash of the queue and the conditions, which a run keeps when it is resumed.
+pub(super) fn fingerprint(queue: QueueId, request: &ResendRequest) -> u64 {
+    let times = [
+        request.from_time,
+        request.to_time,
+        request.acked_from,
+        request.acked_to,
+    ];
+    let topics = BTreeSet::from_iter(&request.topics);
+    let conditions = json!([queue.0, request.filter, times, topics, request.sequence]);
+    output::byte_hash(conditions.to_string().as_bytes())
+}
+
 impl Run {
     /// Compiles the filter on the events' content.
     pub(super) fn matcher(&self) -> Result<Matcher, ServiceError> {
@@ -91,12 +107,11 @@ impl Run {
     }
 
     /// Returns whether sending an event again would repeat an earlier resend. A period of acks
-    /// without an end also has the acks of the copies that were sent since it began.
+    /// that has not ended also has the acks of the copies that were sent since it began.
     pub(super) fn repeats(&self, earlier: &Resent) -> bool {
-        let is_in_open_period = match (self.request.acked_from, self.request.acked_to) {
-            (Some(from), None) => earlier.at >= from,
-            _ => false,
-        };
+        let is_in_open_period = self
+            .ack_times()
+            .is_some_and(|times| times.end == self.id.horizon() && earlier.at >= times.start);
         earlier.run == self.id.0 || is_in_open_period
     }
 

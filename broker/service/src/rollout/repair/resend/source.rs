@@ -21,6 +21,10 @@ use crate::{Rollout, ServiceError};
 /// The events whose acks one search of the history reads.
 const ACKED_EVENTS_AT_ONCE: u64 = 65_536;
 
+/// Describes acks that lead to no message on a record.
+pub(super) const NOT_ON_RECORD: &str = "acknowledged messages that no topic has on record for this \
+    queue (they came from another queue, a timer, a topic that retains nothing, or an older release)";
+
 /// The sequence of an acked message, and the time of its ack.
 type Ack = (u64, Timestamp);
 
@@ -40,6 +44,8 @@ pub(super) enum Choice {
     },
     /// The record does not show all messages.
     Cut,
+    /// The queue has had a message of it, which the record does not list.
+    NotOnRecord,
     /// It has several, and the history does not say which of them were acked in the period.
     Ambiguous,
 }
@@ -174,7 +180,12 @@ fn select(run: &Run, record: EventRecord, acks: Option<Vec<Ack>>) -> Option<Cand
     let current = messages_in(&entries, queue).filter(|(_, message)| message.is_current());
     let current = Vec::from_iter(current.map(|(place, _)| place));
     if current.is_empty() {
-        return None;
+        let is_unlisted = acks.is_some() && messages_in(&entries, queue).next().is_none();
+        return is_unlisted.then_some(Candidate {
+            record,
+            entries,
+            choice: Choice::NotOnRecord,
+        });
     }
 
     let resends = entries.iter().flat_map(|entry| &entry.provenance.resends);

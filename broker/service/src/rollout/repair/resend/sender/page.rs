@@ -94,6 +94,9 @@ impl<'r> Page<'r> {
         };
 
         let messages = Vec::from_iter(replacements.iter().flat_map(|each| &each.new));
+        if let Some(stop) = self.await_handover(&messages) {
+            return Ok(Some(stop));
+        }
         if let Some(stop) = self.take_room(&draft, &messages, indexes).await? {
             return Ok(Some(stop));
         }
@@ -116,6 +119,22 @@ impl<'r> Page<'r> {
         }
         self.tallies.push(draft.tally);
         Ok(None)
+    }
+
+    /// Returns why to wait if a key's messages can be in two partitions, which cannot be ordered.
+    fn await_handover(&self, messages: &[&(usize, Wanted)]) -> Option<Stop> {
+        let queue = &self.run.queue;
+        let mut lanes = messages
+            .iter()
+            .filter_map(|(_, new)| new.delivery.marks.lane);
+        if self.run.request.dry_run || !lanes.any(|lane| queue.is_handing_over(lane)) {
+            return None;
+        }
+
+        Some(Stop::Full(format!(
+            "queue {:?} is handing keys over to its new partitions: let its consumers run",
+            queue.name.short(self.run.scope.account).as_str()
+        )))
     }
 
     /// Reserves room in the queue and the account, or returns why there is none.
@@ -192,7 +211,9 @@ impl<'r> Page<'r> {
         };
 
         let event = &draft.candidate.record.event;
-        let arrival = self.writer.arrival(event, subscription, &wanted.delivery);
+        let mut arrival = self.writer.arrival(event, subscription, &wanted.delivery);
+        arrival.origin = arrival.origin.previous();
+
         let rollout = self.writer.rollout;
         match self.followers.find(rollout, order, queue, &arrival).await? {
             Some(followers) if are_movable(&followers) => {
@@ -279,7 +300,11 @@ impl<'r> Page<'r> {
         order: &Order,
     ) -> Result<Vec<(Tally, CorrectionResult)>, ServiceError> {
         let topic = self.writer.topic.id;
-        let orders = self.followers.into_orders(order, topic, self.ordered);
+        let mut orders = self.followers.into_orders(order, topic, self.ordered);
+        for order in &mut orders {
+            order.is_resend = true;
+        }
+
         let committing =
             self.writer
                 .commit(self.corrections, self.later_parts, self.payloads, orders);

@@ -4,7 +4,7 @@ use millrace_model::base::unknown::UnknownReason;
 use millrace_model::rollout::resend::ResendStep;
 
 use crate::rollout::repair::parts::Place;
-use crate::rollout::repair::resend::source::Choice;
+use crate::rollout::repair::resend::source::{Choice, NOT_ON_RECORD};
 
 /// See [`ResendStep`] for the counts.
 #[derive(Default)]
@@ -36,6 +36,7 @@ impl Tally {
                 return places.clone();
             }
             Choice::Cut => self.leave(UnknownReason::IncompleteRecord),
+            Choice::NotOnRecord => self.left = Some((UnknownReason::NoHistory, NOT_ON_RECORD)),
             Choice::Ambiguous => {
                 let detail = "events with several messages in the queue, of which only some were \
                               acknowledged in the period (select them by id to resend all)";
@@ -57,8 +58,8 @@ impl Tally {
     }
 
     pub(super) fn leave_regrouped(&mut self) {
-        let detail = "events that are now split into another number of messages, while only some \
-                      of the first ones are to be sent again";
+        let detail = "events whose messages are now made differently, so that they can only be \
+                      sent together (select them by id, once none of them waits)";
         self.left = Some((UnknownReason::OtherRouting, detail));
     }
 
