@@ -388,6 +388,24 @@ fn redrive(line: &Line<'_>, revision: Revision) -> Redrive {
     }
 }
 
+fn send(line: &Line<'_>, payloads: &mut Vec<Bytes>) -> Command {
+    let words = line.words[1..].iter().map(|word| marked(word));
+    let (words, marks): (Vec<_>, Vec<_>) = words.unzip();
+    let (texts, mut events): (Vec<_>, Vec<_>) = words.into_iter().map(event).unzip();
+    payloads.extend(texts);
+    for options in &mut events {
+        options.delay_ms = options.delay_ms.or(line.number("delay"));
+    }
+
+    Command::Send(Send {
+        queue: QueueId(line.id(0)),
+        deduplication: line.deduplication(),
+        events,
+        marks,
+        partitions: None,
+    })
+}
+
 /// Parses a data group's command. Its plans are made for `revision`.
 pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
     let queue = || QueueId(line.id(0));
@@ -405,22 +423,7 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
                 events: events.map(|word| routed(word, &mut payloads)).collect(),
             })
         }
-        "send" => {
-            let words = line.words[1..].iter().map(|word| marked(word));
-            let (words, marks): (Vec<_>, Vec<_>) = words.unzip();
-            let (texts, mut events): (Vec<_>, Vec<_>) = words.into_iter().map(event).unzip();
-            payloads.extend(texts);
-            for options in &mut events {
-                options.delay_ms = options.delay_ms.or(line.number("delay"));
-            }
-            Command::Send(Send {
-                queue: queue(),
-                deduplication: line.deduplication(),
-                events,
-                marks,
-                partitions: None,
-            })
-        }
+        "send" => send(line, &mut payloads),
         "commit" | "rollback" => Command::EndTransaction(conclude(line, revision, &mut payloads)),
         "receive" => leases::receive(line),
         "ack" | "nack" | "extend" | "reject" | "settle" => Command::Settle(leases::settle(line)),

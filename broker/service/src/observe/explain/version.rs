@@ -89,9 +89,10 @@ pub(super) fn destination_queue(
     subscription: Option<&Subscription>,
     id: QueueId,
 ) -> Option<Name> {
-    let configs = subscription.iter().map(|known| &known.settings.config);
-    let destinations = configs.flat_map(|config| config.all_destinations());
-    let names = Vec::from_iter(destinations.filter_map(|to| to.queue()));
+    let destinations = subscription
+        .iter()
+        .flat_map(|known| known.settings.config.all_destinations());
+    let names = Vec::from_iter(destinations.filter_map(DestinationRef::queue));
 
     let has_id = |name: &Name| catalog.queues.get(name).is_some_and(|queue| queue.id == id);
     let own_name = || {

@@ -1,6 +1,7 @@
 //! Follows the messages of one event through the histories of a queue, its dead-letter queues and
 //! the targets of their redrives.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::auth::access::{AccessRequest, Action, Resource};
@@ -71,9 +72,9 @@ impl Tracker<'_> {
                 trail.note_gap(HistoryGap::QueueDeleted);
                 continue;
             };
-            if !unclaimed.contains_key(&queue.id) {
+            if let Entry::Vacant(unread) = unclaimed.entry(queue.id) {
                 let expected = if id == first.id { expected } else { None };
-                unclaimed.insert(queue.id, self.read(queue, expected, &mut trail).await);
+                unread.insert(self.read(queue, expected, &mut trail).await);
             }
             on_the_way.insert(queue.id);
 
