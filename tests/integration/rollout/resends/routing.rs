@@ -92,8 +92,20 @@ fn a_resend_sends_the_acked_content_after_renames_and_reorderings() {
         (pair("a", "b"), rule("x", ".[1]"), json!([2])),
         (pair("a", "b"), rule("x", ".[0]"), json!([])),
         (rule("a", ".[]"), rule("a", "reverse[]"), json!([2])),
-        (rule("a", ".[]"), rule("a", ".[] * 10"), json!([20])),
-        (rule("a", ".[]"), rule("a", "0, .[]"), json!([])),
+        (pair("a", "b"), pair("b", "c"), json!([2])),
+        (pair("a", "b"), rule("a", ".[]"), json!([2])),
+        (
+            pair("a", "b"),
+            rule("a", ".[0]") + ", " + &rule("b", "20"),
+            json!([20]),
+        ),
+        (
+            pair("a", "b"),
+            rule("a", ".[0]") + ", " + &rule("c", "7"),
+            json!([]),
+        ),
+        (rule("a", ".[]"), rule("a", "reverse[] * 10"), json!([])),
+        (rule("a", ".[]"), rule("a", "0, .[]"), json!([2])),
     ] {
         let broker = Broker::start_with_one_group();
         let client = broker.client();
@@ -109,6 +121,43 @@ fn a_resend_sends_the_acked_content_after_renames_and_reorderings() {
         assert_eq!(report["sent"], count, "{after}: {report}");
         assert_eq!(arrivals(&client, count), expected, "{after}");
     }
+}
+
+#[test]
+fn a_resent_piece_keeps_its_id_and_a_changed_split_is_resent_only_whole() {
+    let broker = Broker::start_with_one_group();
+    let client = broker.client();
+    route_through(&broker, ".[]");
+    let selection = format!("--acked-from {}", mark_time());
+    publish(&client, "orders", &json!([1, 2, 3]));
+    let first = handle(&client, "mail", "ack", 1);
+
+    route_through(&broker, "reverse[]");
+    resend(broker.url(), &selection);
+    let rest = consume(&client, "mail", 3);
+    assert_eq!(rest[2]["event"], first[0]["event"]);
+
+    route_through(&broker, ".[] * 10");
+    let report = resend(broker.url(), "--from-time 2020-01-01");
+    assert_eq!(report["differing"], 3, "{report}");
+    assert_eq!(arrivals(&client, 3), json!([10, 20, 30]));
+}
+
+#[test]
+fn a_second_resend_of_an_open_period_sends_the_pieces_that_were_acked_since() {
+    let broker = Broker::start_with_one_group();
+    let client = broker.client();
+    route_through(&broker, ".[]");
+    let selection = format!("--acked-from {}", mark_time());
+    publish(&client, "orders", &json!([1, 2]));
+    handle(&client, "mail", "ack", 1);
+    resend(broker.url(), &selection);
+    assert_eq!(arrivals(&client, 2), json!([2, 1]));
+
+    let report = resend(broker.url(), &selection);
+    let expected = "selected 2, sent 1, resent_before 1, already_sent 1";
+    assert_eq!(counts(&report), expected);
+    assert_eq!(arrivals(&client, 1), json!([2]));
 }
 
 #[test]
@@ -171,14 +220,22 @@ fn a_resend_of_pieces_in_another_group_doubles_none() {
     handle(&client, "mail", "ack", 3);
     await_counter(&client, "mail", "ready", 2, SOON);
 
-    // The topic does not know the sequences there, so it leaves an event that is acked in part.
+    // The topic does not know the sequences there, but one ack and one missing piece must match.
     let report = resend(broker.url(), &format!("--acked-from {start}"));
-    assert_eq!(counts(&report), "selected 2, sent 2, unreplaced 1");
-    await_counter(&client, "mail", "ready", 4, SOON);
+    assert_eq!(counts(&report), "selected 3, sent 3");
+    await_counter(&client, "mail", "ready", 5, SOON);
 
     let report = resend(broker.url(), &format!("--from-time {start}"));
-    assert_eq!(counts(&report), "selected 5, sent 1, waiting 4");
+    assert_eq!(counts(&report), "selected 5, waiting 5");
     assert_arrivals(&client, 1..6);
+
+    // One ack in the period, and two missing pieces: it is not known which was meant.
+    publish(&client, "orders", &json!([6, 7]));
+    handle(&client, "mail", "ack", 1);
+    let acked_from = mark_time();
+    handle(&client, "mail", "ack", 1);
+    let report = resend(broker.url(), &format!("--acked-from {acked_from}"));
+    assert_eq!(counts(&report), "unreplaced 1");
 }
 
 #[test]

@@ -227,14 +227,14 @@ fn a_resume_refuses_a_mistyped_id_and_another_selection() {
 
     let mistyped = format!("{:016x}", u64::from_str_radix(&id, 16).unwrap() ^ 1);
     let resume = broker.cli("resend mail --resume").arg(&mistyped);
-    assert_contains(&resume.line(&selection).run().failed(), "not the id");
+    assert_contains(&resume.line(&selection).run().failed(), "is not that of");
 
     // The check has 12 bits, so one in 4,096 other selections passes it.
     let mut others = ["2020-01-01", "2020-01-02", "2020-01-03"].into_iter();
     assert!(others.any(|day| {
         let resume = broker.cli("resend mail --dry-run --resume").arg(&id);
         let output = resume.arg("--from-time").arg(day).run();
-        output.stderr.contains("not the id")
+        output.stderr.contains("is not that of")
     }));
     assert_eq!(counter(&client, "mail", "ready"), 0);
 }

@@ -256,6 +256,5 @@ impl Gap {
         one_line(&format!(
             "  missing: up to {messages}, since {topic} retains {retained}"
         ))
-        .to_string()
     }
 }

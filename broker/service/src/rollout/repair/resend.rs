@@ -7,6 +7,7 @@
 mod acks;
 mod copies;
 mod measure;
+mod pairing;
 mod position;
 mod selection;
 mod sender;

@@ -1,137 +1,11 @@
-//! Pairs the messages that a queue got with those of the routing in force, and puts the new copies
-//! on the event's record.
-
-use std::collections::BTreeMap;
+//! Puts the new copies of an event's messages on its record.
 
 use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::messaging::decision::{RecordedStatus, Resent};
-use millrace_model::{Decisions, QueueId, Revision, limit};
+use millrace_model::{Decisions, Revision, limit};
 
-use super::source::messages_in;
-use crate::rollout::repair::history::History;
-use crate::rollout::repair::outputs::Input;
-use crate::rollout::repair::parts::Place;
+use super::pairing::{Likeness, Replacement};
 use crate::rollout::repair::record::Entry;
-use crate::rollout::repair::today::{Planned, Wanted};
-
-/// Recorded messages, and what is sent for them. Usually each side has one.
-pub(super) struct Replacement {
-    pub(super) old: Vec<Place>,
-    /// Each with the subscription that makes it today.
-    pub(super) new: Vec<(usize, Wanted)>,
-    /// Whether the contents are not those of the first time.
-    pub(super) differs: bool,
-}
-
-/// The recorded and the planned messages of one subscription.
-#[derive(Default)]
-struct Share {
-    old: Vec<Place>,
-    new: Vec<(usize, Wanted)>,
-}
-
-impl Share {
-    /// Returns whether both sides are equally long, and no content has changed its position.
-    fn keeps_positions(&self, content_of: impl Fn(Place) -> u64) -> bool {
-        let old = Vec::from_iter(self.old.iter().copied().map(content_of));
-        let new = self.new.iter().map(|(_, new)| new.message.content_hash);
-
-        let stays = |(recorded, new): (&u64, u64)| *recorded == new || !old.contains(&new);
-        old.len() == self.new.len() && old.iter().zip(new).all(stays)
-    }
-
-    fn pair_by_position(self, content_of: impl Fn(Place) -> u64) -> Vec<Replacement> {
-        let pairs = self.old.into_iter().zip(self.new);
-        let replacements = pairs.map(|(place, new)| Replacement {
-            old: vec![place],
-            differs: content_of(place) != new.1.message.content_hash,
-            new: vec![new],
-        });
-        replacements.collect()
-    }
-
-    /// Removes the messages whose content is on both sides. It takes none if that would leave new
-    /// messages that replace nothing.
-    fn take_equal(&mut self, content_of: impl Fn(Place) -> u64) -> Vec<Replacement> {
-        if self.new.len() > self.old.len() {
-            return Vec::new();
-        }
-
-        let mut replacements = Vec::new();
-        self.old.retain(|place| {
-            let mut contents = self.new.iter().map(|(_, new)| new.message.content_hash);
-            let index = contents.position(|content| content == content_of(*place));
-            replacements.extend(index.map(|index| Replacement {
-                old: vec![*place],
-                new: vec![self.new.remove(index)],
-                differs: false,
-            }));
-            index.is_none()
-        });
-        replacements
-    }
-
-    /// Replaces all messages together, since nothing says which new one stands for which old one.
-    fn into_replacement(self) -> Option<Replacement> {
-        let Self { old, new } = self;
-        let differs = true;
-        (!old.is_empty()).then_some(Replacement { old, new, differs })
-    }
-}
-
-/// Finds what takes the place of each current message in `queue`. A message that the routing in
-/// force no longer sends is in a replacement without new ones.
-pub(super) fn pair(
-    history: &History,
-    (entries, stored): (&[Entry], &Input),
-    planned: Planned,
-    queue: QueueId,
-) -> Vec<Replacement> {
-    let mut shares = BTreeMap::<Option<usize>, Share>::new();
-    for (place, _) in messages_in(entries, queue).filter(|(_, message)| message.is_current()) {
-        let subscription = history.index_of(entries[place.0].author());
-        shares.entry(subscription).or_default().old.push(place);
-    }
-    for (decision, messages) in planned.decisions {
-        let Some(subscription) = history.index_of(decision.subscription) else {
-            continue;
-        };
-        for wanted in messages {
-            if wanted.message.queue == queue {
-                let share = shares.entry(Some(subscription)).or_default();
-                share.new.push((subscription, wanted));
-            }
-        }
-    }
-
-    // What one subscription no longer sends, another can have taken over.
-    let mut moved = Share::default();
-    for (_, share) in shares.extract_if(.., |_, share| share.old.is_empty() || share.new.is_empty())
-    {
-        moved.old.extend(share.old);
-        moved.new.extend(share.new);
-    }
-
-    let content_of = |(entry, index): Place| {
-        let recorded = entries[entry].messages[index].content_hash;
-        stored.resolve(recorded)
-    };
-    let mut copies = Vec::new();
-    for mut share in shares.into_values() {
-        if share.keeps_positions(content_of) {
-            copies.extend(share.pair_by_position(content_of));
-        } else {
-            copies.extend(share.take_equal(content_of));
-            copies.extend(share.into_replacement());
-        }
-    }
-    copies.extend(moved.take_equal(content_of));
-    copies.extend(moved.into_replacement());
-
-    // The record has the messages in the order in which they were sent.
-    copies.sort_by_key(|copy| copy.old[0]);
-    copies
-}
 
 /// A message of the new record, with the index of its delivery if it is about to be sent.
 type Line = (RecordedDelivery, Option<usize>);
@@ -222,11 +96,10 @@ fn lines_of(
         let first_delivery: usize = copies[..copy_index].iter().map(|copy| copy.new.len()).sum();
         for (delivery, (_, wanted)) in (first_delivery..).zip(&copy.new) {
             // An equal message keeps the form in which its content is on record.
-            let new = if copy.differs {
-                wanted.message
-            } else {
-                *message
-            };
+            let mut new = wanted.message;
+            if copy.likeness == Likeness::Equal {
+                new.content_hash = message.content_hash;
+            }
             lines.push((new, Some(delivery)));
         }
     }
@@ -254,7 +127,7 @@ fn note_resend(
         .iter()
         .filter(|(message, _)| message.queue == resent.queue && message.is_current());
     let are_all_new = current.all(|(_, delivery)| delivery.is_some());
-    if are_all_new && copies.iter().any(|copy| copy.differs) {
+    if are_all_new && copies.iter().any(Replacement::differs) {
         let corrected = &mut provenance.corrected;
         corrected.retain(|(queue, _)| *queue != resent.queue);
         corrected.push((resent.queue, revision));

@@ -38,8 +38,8 @@ impl RunId {
         if id == Self::with_check(id.0 >> CHECK_BITS, selection) {
             return Ok(id);
         }
-        let detail = "is not the id of a resend of this selection: check the id, and repeat the \
-                      selection unchanged";
+        let detail = "the id to resume is not that of a resend of this selection: check it, and \
+                      repeat the selection unchanged";
         Err(ServiceError::problem("/resume", "invalid_value", detail))
     }
 

@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use self::page::Page;
 use self::tally::Tally;
-use super::copies::{self, Replacement};
-use super::source::{Candidate, Source};
+use super::pairing::{self, Likeness, Replacement};
+use super::source::{Candidate, Source, messages_in};
 use super::{Indexes, Run};
 use crate::limits::memory::truncate_to_response_limit;
 use crate::messaging::event::expiry_error;
@@ -88,6 +88,9 @@ impl<'r> Sender<'r> {
         let search = indexes.searches.entry(self.writer.topic.id).or_default();
         search.unsent = Some(unsent.clone());
         self.skip_existing(&mut drafts, search).await?;
+        for Draft { places, tally, .. } in &mut drafts {
+            tally.confirm_acks(places);
+        }
 
         let delays = self.writer.recorded_delays(unsent.start).await?;
         let allowance = self.run.request.limit.map_or(u64::MAX, u64::from);
@@ -184,7 +187,7 @@ impl<'r> Sender<'r> {
         let failed = planned.failed.iter().filter_map(|id| history.index_of(*id));
         let stopped = Vec::from_iter(failed.chain(self.today.paused.iter().copied()));
         let recorded = (&draft.candidate.entries[..], &draft.stored);
-        let mut replacements = copies::pair(history, recorded, planned, self.run.queue.id);
+        let mut replacements = pairing::pair(history, recorded, planned, self.run.queue.id);
 
         let event = draft.candidate.record.event;
         let delay_ms = delays.get(&event.sequence).copied().flatten();
@@ -198,6 +201,14 @@ impl<'r> Sender<'r> {
             }
             self.accept(draft, replacement, &stopped)
         });
+
+        // An event that is sent anew as a whole has the ids of today.
+        let mut likenesses = replacements.iter().map(|each| each.likeness);
+        if likenesses.all(|likeness| likeness != Likeness::Unknown) {
+            for replacement in &mut replacements {
+                replacement.keep_id(history, (&draft.candidate.entries, &draft.stored))?;
+            }
+        }
         Ok(replacements)
     }
 
@@ -247,6 +258,9 @@ impl<'r> Sender<'r> {
         let mut on_record = entries
             .iter()
             .filter_map(|entry| history.index_of(entry.author()));
+        let current = messages_in(entries, self.run.queue.id).filter(|(_, it)| it.is_current());
+        let is_whole_event = draft.places.len() == current.count();
+
         let tally = &mut draft.tally;
         if on_record.any(|author| leads_here(author) && self.keeps_state(author)) {
             tally.leave(UnknownReason::Stateful);
@@ -256,7 +270,7 @@ impl<'r> Sender<'r> {
             tally.failed += selected as u64;
         } else if replacement.new.is_empty() {
             tally.not_routed += selected as u64;
-        } else if selected < replacement.old.len() {
+        } else if replacement.likeness == Likeness::Unknown && !is_whole_event {
             tally.leave_regrouped();
         } else if new().any(|new| new.delivery.marks.expires_at.is_some_and(|at| at <= now)) {
             tally.leave_expired();

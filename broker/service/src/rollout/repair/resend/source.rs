@@ -8,6 +8,7 @@ use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::TopicRoute;
 use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::query::EventRecord;
+use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::rollout::resend::ResendStep;
 use millrace_model::{QueueId, Timestamp};
 
@@ -47,7 +48,7 @@ pub(super) enum Choice {
     /// The queue has had a message of it, which the record does not list.
     NotOnRecord,
     /// It has several, and the history does not say which of them were acked in the period.
-    Ambiguous,
+    Partial { places: Vec<Place>, ack_count: u64 },
 }
 
 /// The unread events of one topic.
@@ -190,19 +191,19 @@ fn select(run: &Run, record: EventRecord, acks: Option<Vec<Ack>>) -> Option<Cand
 
     let resends = entries.iter().flat_map(|entry| &entry.provenance.resends);
     let resends = Vec::from_iter(resends.filter(|resent| resent.queue == queue));
-    let is_done = resends.iter().any(|resent| run.repeats(resent));
-    let choice = match acks {
-        None if is_done => Choice::Known {
+    let is_repeat = |place: &Place| is_copy(run, &entries, *place);
+    let is_done =
+        resends.iter().any(|resent| resent.run == run.id.0) || current.iter().all(is_repeat);
+    let message_count = current.len();
+
+    let mut choice = match acks {
+        _ if is_done => Choice::Known {
             places: Vec::new(),
-            already_sent: current.len() as u64,
+            already_sent: acks.map_or(message_count, |acks| acks.len().min(message_count)) as u64,
         },
         None => Choice::Known {
             places: current,
             already_sent: 0,
-        },
-        Some(acks) if is_done => Choice::Known {
-            places: Vec::new(),
-            already_sent: acks.len().min(current.len()) as u64,
         },
         Some(acks) => {
             let resent_at = resends.iter().map(|resent| resent.at).max();
@@ -210,11 +211,34 @@ fn select(run: &Run, record: EventRecord, acks: Option<Vec<Ack>>) -> Option<Cand
                 .unwrap_or_else(|| by_count(current, &acks, resent_at))
         }
     };
+
+    if let Choice::Known {
+        places,
+        already_sent,
+    } = &mut choice
+    {
+        let repeat_count = places.extract_if(.., |place| is_repeat(place)).count();
+        *already_sent = (*already_sent).max(repeat_count as u64);
+    }
     Some(Candidate {
         record,
         entries,
         choice,
     })
+}
+
+/// Returns whether a message is the copy of a resend that this run must not repeat.
+fn is_copy(run: &Run, entries: &[Entry], (entry, index): Place) -> bool {
+    let entry = &entries[entry];
+    let message = &entry.messages[index];
+    let mut resends = entry.provenance.resends.iter();
+    let was_resent = resends.any(|resent| resent.queue == message.queue && run.repeats(resent));
+
+    // Of a split event, only some pieces may have been resent. A long record forgets which.
+    let in_queue = entry.messages.iter().filter(|it| it.queue == message.queue);
+    let earlier = in_queue.filter(|it| it.detail.status == RecordedStatus::Replayed);
+    let pieces = Vec::from_iter(earlier.map(|it| it.detail.piece));
+    was_resent && (pieces.is_empty() || pieces.contains(&message.detail.piece))
 }
 
 /// Selects the acked messages, if the record has the sequence of each. One that is not current has
@@ -253,6 +277,9 @@ fn by_count(current: Vec<Place>, acks: &[Ack], resent_at: Option<Timestamp>) -> 
             places: current,
             already_sent: 0,
         },
-        _ => Choice::Ambiguous,
+        count => Choice::Partial {
+            places: current,
+            ack_count: count as u64,
+        },
     }
 }

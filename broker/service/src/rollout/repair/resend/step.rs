@@ -1,6 +1,7 @@
 //! One step of a resend: it reads on from its position until its time or its limit is used up.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::rollout::resend::ResendStep;
@@ -100,11 +101,10 @@ impl Run {
                     continue;
                 }
             } else {
-                let topic = source.route.topic.id;
-                if !senders.contains_key(&topic) {
-                    senders.insert(topic, Sender::new(rollout, self, source.route)?);
-                }
-                let sender = senders.get_mut(&topic).expect("it was just inserted");
+                let sender = match senders.entry(source.route.topic.id) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => new.insert(Sender::new(rollout, self, source.route)?),
+                };
                 let stop = sender.send_page(source, next.until, indexes, results);
                 if let Some(stop) = stop.await? {
                     return Ok(Some(stop));

@@ -2,13 +2,14 @@
 //! the order of their FIFO keys.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::log::command::{Delivery, EventCorrection};
 use millrace_model::log::outcome::CorrectionResult;
 use millrace_model::messaging::decision::Resent;
-use millrace_model::{Decisions, Event, QueueId, QueueKind, Refusal, Timestamp, limit};
+use millrace_model::{Decisions, QueueId, QueueKind, Refusal, Timestamp, limit};
 
 use super::Draft;
 use super::tally::Tally;
@@ -16,8 +17,8 @@ use crate::ServiceError;
 use crate::rollout::repair::commit::{Stop, Writer};
 use crate::rollout::repair::followers::{Followers, are_movable};
 use crate::rollout::repair::order::Order;
-use crate::rollout::repair::resend::copies::{self, Replacement};
-use crate::rollout::repair::resend::{Indexes, Run};
+use crate::rollout::repair::resend::pairing::Replacement;
+use crate::rollout::repair::resend::{Indexes, Run, copies};
 use crate::rollout::repair::room::{Growth, Room};
 use crate::rollout::repair::today::Wanted;
 
@@ -110,7 +111,7 @@ impl<'r> Page<'r> {
 
         let tally = &mut draft.tally;
         tally.sent = messages.len() as u64;
-        let differing = replacements.iter().filter(|each| each.differs);
+        let differing = replacements.iter().filter(|each| each.differs());
         tally.differing = differing.map(|each| each.new.len() as u64).sum();
         let entries = candidate.entries.iter();
         let mut resends = entries.flat_map(|entry| &entry.provenance.resends);
@@ -132,7 +133,8 @@ impl<'r> Page<'r> {
         }
 
         Some(Stop::Full(format!(
-            "queue {:?} is handing keys over to its new partitions: let its consumers run",
+            "queue {:?} is handing keys over to its new partitions, which needs running consumers. \
+             The resent messages will then follow the later ones of their keys",
             queue.name.short(self.run.scope.account).as_str()
         )))
     }
@@ -166,9 +168,8 @@ impl<'r> Page<'r> {
             let Some(added) = growth.get(&partition.id) else {
                 continue;
             };
-            if !self.rooms.contains_key(&partition.id) {
-                let room = rollout.room(whole, partition, false).await?;
-                self.rooms.insert(partition.id, room);
+            if let Entry::Vacant(unread) = self.rooms.entry(partition.id) {
+                unread.insert(rollout.room(whole, partition, false).await?);
             }
 
             if let Some(Some(room)) = self.rooms.get_mut(&partition.id) {
@@ -282,11 +283,7 @@ impl<'r> Page<'r> {
             return Ok(wanted.body.clone());
         }
 
-        let mut event = match &wanted.body {
-            Some(body) => Event::from_stored(body.clone())
-                .map_err(|_| ServiceError::bug("a planned event cannot be read"))?,
-            None => draft.stored.event.clone(),
-        };
+        let mut event = wanted.event(&draft.stored.event)?;
         let name = self.run.scope.history.timelines[subscription].name.short();
         event.id = format!("{}#{}/resend-{}", event.id, name.path(), self.run.id);
         event.text = None;

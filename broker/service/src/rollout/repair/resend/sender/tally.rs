@@ -19,6 +19,8 @@ pub(super) struct Tally {
     already_sent: u64,
     pub(super) not_routed: u64,
     pub(super) failed: u64,
+    /// The number of acks, if it is not known which of the event's messages they belong to.
+    unplaced_acks: Option<u64>,
     /// Why else messages of the event are left, with what the count of such events counts.
     left: Option<(UnknownReason, &'static str)>,
 }
@@ -37,13 +39,30 @@ impl Tally {
             }
             Choice::Cut => self.leave(UnknownReason::IncompleteRecord),
             Choice::NotOnRecord => self.left = Some((UnknownReason::NoHistory, NOT_ON_RECORD)),
-            Choice::Ambiguous => {
-                let detail = "events with several messages in the queue, of which only some were \
-                              acknowledged in the period (select them by id to resend all)";
-                self.left = Some((UnknownReason::Unreplaced, detail));
+            Choice::Partial { places, ack_count } => {
+                self.unplaced_acks = Some(*ack_count);
+                return places.clone();
             }
         }
         Vec::new()
+    }
+
+    /// Selects the messages that are `gone`, if they are as many as the acks of a partial choice.
+    pub(super) fn confirm_acks(&mut self, gone: &mut Vec<Place>) {
+        let Some(ack_count) = self.unplaced_acks else {
+            return;
+        };
+
+        self.waiting = 0;
+        self.dead_letters = 0;
+        if self.left.is_none() && gone.len() as u64 == ack_count {
+            self.selected = ack_count;
+            return;
+        }
+        gone.clear();
+        let detail = "events with several messages in the queue, of which only some were \
+                      acknowledged in the period (select them by id to resend all)";
+        self.left = Some((UnknownReason::Unreplaced, detail));
     }
 
     pub(super) fn leave(&mut self, reason: UnknownReason) {
