@@ -155,7 +155,7 @@ fn a_second_resend_of_an_open_period_sends_the_pieces_that_were_acked_since() {
     assert_eq!(arrivals(&client, 2), json!([2, 1]));
 
     let report = resend(broker.url(), &selection);
-    let expected = "selected 2, sent 1, resent_before 1, already_sent 1";
+    let expected = "selected 2, sent 1, already_sent 1";
     assert_eq!(counts(&report), expected);
     assert_eq!(arrivals(&client, 1), json!([2]));
 }

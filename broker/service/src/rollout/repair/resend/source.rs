@@ -8,7 +8,7 @@ use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::TopicRoute;
 use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::query::EventRecord;
-use millrace_model::messaging::decision::RecordedStatus;
+use millrace_model::messaging::decision::{RecordedStatus, Resent};
 use millrace_model::rollout::resend::ResendStep;
 use millrace_model::{QueueId, Timestamp};
 
@@ -191,7 +191,7 @@ fn select(run: &Run, record: EventRecord, acks: Option<Vec<Ack>>) -> Option<Cand
 
     let resends = entries.iter().flat_map(|entry| &entry.provenance.resends);
     let resends = Vec::from_iter(resends.filter(|resent| resent.queue == queue));
-    let is_repeat = |place: &Place| is_copy(run, &entries, *place);
+    let is_repeat = |place: &Place| is_copy(&entries, *place, |resent| run.repeats(resent));
     let is_done =
         resends.iter().any(|resent| resent.run == run.id.0) || current.iter().all(is_repeat);
     let message_count = current.len();
@@ -227,12 +227,16 @@ fn select(run: &Run, record: EventRecord, acks: Option<Vec<Ack>>) -> Option<Cand
     })
 }
 
-/// Returns whether a message is the copy of a resend that this run must not repeat.
-fn is_copy(run: &Run, entries: &[Entry], (entry, index): Place) -> bool {
+/// Returns whether a message was sent by a resend for which `is_meant` holds.
+pub(super) fn is_copy(
+    entries: &[Entry],
+    (entry, index): Place,
+    is_meant: impl Fn(&Resent) -> bool,
+) -> bool {
     let entry = &entries[entry];
     let message = &entry.messages[index];
     let mut resends = entry.provenance.resends.iter();
-    let was_resent = resends.any(|resent| resent.queue == message.queue && run.repeats(resent));
+    let was_resent = resends.any(|resent| resent.queue == message.queue && is_meant(resent));
 
     // Of a split event, only some pieces may have been resent. A long record forgets which.
     let in_queue = entry.messages.iter().filter(|it| it.queue == message.queue);

@@ -17,7 +17,9 @@ use crate::ServiceError;
 use crate::rollout::repair::commit::{Stop, Writer};
 use crate::rollout::repair::followers::{Followers, are_movable};
 use crate::rollout::repair::order::Order;
+use crate::rollout::repair::parts::Place;
 use crate::rollout::repair::resend::pairing::Replacement;
+use crate::rollout::repair::resend::source::is_copy;
 use crate::rollout::repair::resend::{Indexes, Run, copies};
 use crate::rollout::repair::room::{Growth, Room};
 use crate::rollout::repair::today::Wanted;
@@ -113,11 +115,11 @@ impl<'r> Page<'r> {
         tally.sent = messages.len() as u64;
         let differing = replacements.iter().filter(|each| each.differs());
         tally.differing = differing.map(|each| each.new.len() as u64).sum();
-        let entries = candidate.entries.iter();
-        let mut resends = entries.flat_map(|entry| &entry.provenance.resends);
-        if resends.any(|earlier| earlier.queue == resent.queue) {
-            tally.resent_before = tally.sent;
-        }
+        let was_resent = |place: &Place| is_copy(&candidate.entries, *place, |_| true);
+        let repeated = replacements
+            .iter()
+            .filter(|each| each.old.iter().any(was_resent));
+        tally.resent_before = repeated.map(|each| each.new.len() as u64).sum();
         self.tallies.push(draft.tally);
         Ok(None)
     }
