@@ -30,6 +30,7 @@ pub(crate) struct ExitRun {
 }
 
 impl ExitRun {
+    #[inline]
     pub(super) fn nth(&self, index: u32) -> ExitRecord {
         let offset = u64::from(index);
         let mut exit = self.first;
@@ -43,6 +44,33 @@ impl ExitRun {
         }
         exit
     }
+
+    /// Whether `exit` continues the run. Neither has a position yet.
+    #[inline]
+    fn is_followed_by(&self, exit: &ExitRecord) -> bool {
+        let next = ExitRecord {
+            position: exit.position,
+            ..self.nth(self.count)
+        };
+        next == *exit
+    }
+
+    /// Whether the run can have an exit that matches, at the position `from` or later.
+    pub(super) fn may_match(&self, filter: &ExitFilter, from: ExitPosition) -> bool {
+        let (first, last) = (&self.first, self.nth(self.count - 1));
+        let has_sequence = |sequence| (first.sequence..=last.sequence).contains(&sequence);
+        let has_events = |(topic, wanted): &(TopicId, Range<u64>)| {
+            first.origin.zip(last.origin).is_some_and(|(first, last)| {
+                first.topic == *topic
+                    && first.sequence < wanted.end
+                    && wanted.start <= last.sequence
+            })
+        };
+
+        last.position >= from
+            && filter.sequence.is_none_or(has_sequence)
+            && filter.events.as_ref().is_none_or(has_events)
+    }
 }
 
 /// The exits of one queue in the current batch.
@@ -54,7 +82,7 @@ impl Exits {
     #[inline]
     pub(crate) fn push(&mut self, exit: ExitRecord) {
         match self.0.last_mut() {
-            Some(run) if run.nth(run.count) == exit => run.count += 1,
+            Some(run) if run.is_followed_by(&exit) => run.count += 1,
             _ => self.0.push(ExitRun {
                 count: 1,
                 first: exit,

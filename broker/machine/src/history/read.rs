@@ -36,7 +36,9 @@ impl Step<'_> {
         }
 
         if page.may_match(self.filter) {
-            for run in page.decode_runs(runs)? {
+            let mut runs = page.decode_runs(runs)?;
+            runs.retain(|run| run.may_match(self.filter, self.from));
+            for run in runs {
                 for index in 0..run.count {
                     let exit = run.nth(index);
                     if exit.position < self.from {

@@ -113,6 +113,37 @@ fn every_field_of_an_exit_is_kept_in_and_across_runs() {
 }
 
 #[test]
+fn consecutive_exits_are_stored_as_one_run_and_found_one_by_one() {
+    let in_order = |sequence| ExitRecord {
+        origin: Some(Origin {
+            topic: TopicId(7),
+            sequence: sequence + 50,
+        }),
+        ..ack(sequence)
+    };
+    let mut rig = Rig::default();
+
+    rig.record(BUSY, (1..=1_000).map(in_order));
+    rig.record(BUSY, (1_001..=2_000).map(in_order));
+
+    assert!(rig.histories.bytes() < 100, "{}", rig.histories.bytes());
+    let all = rig.sequences(BUSY, &ExitFilter::default());
+    assert_eq!(all, Vec::from_iter(1..=2_000));
+    for sequence in [1, 500, 1_000, 1_001, 2_000] {
+        let by_sequence = ExitFilter {
+            sequence: Some(sequence),
+            ..ExitFilter::default()
+        };
+        let by_event = ExitFilter {
+            events: Some((TopicId(7), sequence + 50..sequence + 51)),
+            ..ExitFilter::default()
+        };
+        assert_eq!(rig.sequences(BUSY, &by_sequence), [sequence]);
+        assert_eq!(rig.sequences(BUSY, &by_event), [sequence]);
+    }
+}
+
+#[test]
 fn a_search_finds_its_exits_among_more_pages_than_one_step_reads() {
     let mut rig = Rig::default();
     for batch in 0..1_200 {
