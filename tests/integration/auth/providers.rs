@@ -143,10 +143,11 @@ fn the_claims_of_a_token_decide_its_permissions() {
     let subject = json!({"name": "example/ann", "policies": ["administrator"]});
     let account = "000000000000";
     let cluster = me["cluster"].as_str().expect("the cluster's identity");
+    let newest_jq = me["newest_jq"].as_str().expect("a version");
     assert_eq!(
         me,
         json!({"account": account, "cluster": cluster, "node": 1, "user": null,
-            "subject": subject})
+            "newest_jq": newest_jq, "subject": subject})
     );
     let trail = ask(&broker, TOKEN, "GET", "/v1/audit").with(200).json();
     assert_eq!(trail["items"][0]["subject"], "example/ann");
