@@ -139,7 +139,8 @@ fn a_redrive_behind_a_chain_of_topics_names_its_subscription() {
     client.post(&redrive, &json!({})).expect(200);
     let told = explained(&client, 1);
     let ready = json!([{"queue": "q", "sequence": 1, "state": "ready"}]);
-    let last = json!({"topic": "next", "name": "s", "version": 1, "outcome": "delivered", "to": ready
+    let last = json!({
+        "topic": "next", "name": "s", "version": 1, "outcome": "delivered", "to": ready
     });
     assert_eq!((told.len(), &told[1]), (2, &last));
 }

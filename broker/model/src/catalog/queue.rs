@@ -137,7 +137,7 @@ impl Queue {
         ))
     }
 
-    /// Whether the messages of a FIFO key can be in two partitions, while partitions are being added.
+    /// Whether a FIFO key can have messages in two partitions, while partitions are being added.
     #[must_use]
     pub fn is_handing_over(&self, lane: Lane) -> bool {
         let owner_among = |count| partition::owner(lane.0, count);

@@ -91,7 +91,7 @@ pub struct ResendStep {
     pub already_sent: u64,
     /// Left, because the routing in force does not send their events to the queue.
     pub not_routed: u64,
-    /// Left, because a schema or plugin in force fails on their events, or a subscription is paused.
+    /// Left, because a schema or plugin in force fails on them, or their subscription is paused.
     pub failed: u64,
     /// Acknowledged messages that were sent directly, and so have no retained event.
     pub without_event: u64,

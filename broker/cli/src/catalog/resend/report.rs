@@ -236,7 +236,8 @@ impl Report {
         }
         if counts.sent > 0 && !args.new_ids && self.dry_run {
             failure::note(
-                "the messages keep their IDs; add --new-ids if the consumer drops IDs that it has seen",
+                "the messages keep their IDs; add --new-ids if the consumer drops IDs that it has \
+                 seen",
             );
         }
     }

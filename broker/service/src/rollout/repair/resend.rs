@@ -1,8 +1,8 @@
 //! The resend: sends retained events to one queue again, after a consumer's mistake.
 //!
-//! The record of an event decides whether it is sent (`source`), and the routing in force builds the
-//! message (`sender`). The record then names the run (`copies`), so no run sends an event twice, and
-//! a client can resume on any node.
+//! The record of an event decides whether it is sent (`source`), and the routing in force builds
+//! the message (`pairing`, `sender`). The record then names the run (`copies`), so no run sends an
+//! event twice, and a client can resume on any node.
 
 mod acks;
 mod copies;

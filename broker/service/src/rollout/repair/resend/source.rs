@@ -24,7 +24,8 @@ const ACKED_EVENTS_AT_ONCE: u64 = 65_536;
 
 /// Describes acks that lead to no message on a record.
 pub(super) const NOT_ON_RECORD: &str = "acknowledged messages that no topic has on record for this \
-    queue (they came from another queue, a timer, a topic that retains nothing, or an older release)";
+    queue (they came from another queue, a timer, a topic that retains nothing, or an older \
+    release)";
 
 /// The sequence of an acked message, and the time of its ack.
 type Ack = (u64, Timestamp);

@@ -127,9 +127,9 @@ pub(super) fn ways_on(
     );
     add(
         has("out_of_order"),
-        "if the queue is getting more partitions, or the cluster is below format 7, repeat the redo \
-         after that; or else, to send the corrections behind the later messages of their FIFO keys, \
-         out of order",
+        "if the queue is getting more partitions, or the cluster is below format 7, repeat the \
+         redo after that; or else, to send the corrections behind the later messages of their \
+         FIFO keys, out of order",
         &["--append"],
     );
 

@@ -55,7 +55,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Waits for the messages that are on their way from the topic's group. They would look consumed.
+    /// Waits for the messages on their way from the topic's group, which would look consumed.
     async fn await_deliveries(&self) -> Result<(), ServiceError> {
         let log = self.writer.rollout.context.log();
         let groups = log.data_groups();
