@@ -213,6 +213,10 @@ pub enum Feature {
     /// Groups record the exits of messages. A resend is on the record of its events, and a rewind
     /// has an end.
     History,
+    /// Retained events and their messages can be erased, and keys of a plugin's state deleted.
+    Erasure,
+    /// The catalog orders scrubs, and nodes report the time as of which their files are clean.
+    Scrubs,
 }
 
 impl Feature {
@@ -232,7 +236,9 @@ impl Feature {
             | Self::TopicRelief
             | Self::UntriedReceives
             | Self::DeclaredVersions
-            | Self::History => FormatVersion(7),
+            | Self::History
+            | Self::Erasure
+            | Self::Scrubs => FormatVersion(7),
             // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health
