@@ -336,6 +336,10 @@ impl CatalogEdit<'_> {
                 self.append_audit_record(actor, action, resource)?;
                 Ok(Outcome::Adopted(self.state.revision))
             }
+            C::NoteErasure(note) => {
+                self.note_erasure(*note)?;
+                Ok(Outcome::Adopted(self.state.revision))
+            }
             C::NoteRedo(note) => {
                 self.note_redo(*note)?;
                 Ok(Outcome::Adopted(self.state.revision))

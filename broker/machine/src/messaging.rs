@@ -10,6 +10,7 @@
 mod close;
 mod consume;
 mod dead_letter;
+mod erase;
 pub(crate) mod inbox;
 pub(crate) mod outbox;
 pub(crate) mod parked;

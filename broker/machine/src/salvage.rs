@@ -7,6 +7,7 @@
 mod catalog;
 mod deliveries;
 mod lost;
+mod origins;
 mod overdue;
 mod queues;
 mod topics;
@@ -113,6 +114,7 @@ pub fn reconcile(
     for group in salvage.data_groups() {
         salvage.sweep(group)?;
     }
+    salvage.forget_lost_origins(&catalog)?;
     Ok(salvage.discrepancies)
 }
 

@@ -10,6 +10,7 @@
 //! [`Topic`] and [`Topics`] list the invariants. Uses only `storage`.
 
 mod audit;
+mod erase;
 mod incoming;
 mod read;
 mod retention;
@@ -51,6 +52,9 @@ pub(crate) struct Topic {
     oldest: Timestamp,
     retention: Retention,
     totals: TopicTotals,
+    /// No erased event has a higher sequence. Not written while there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_erased: Option<u64>,
 }
 
 impl Default for Topic {
@@ -62,6 +66,7 @@ impl Default for Topic {
             oldest: Timestamp(0),
             retention: Retention::default(),
             totals: TopicTotals::default(),
+            last_erased: None,
         }
     }
 }
@@ -260,7 +265,7 @@ impl Topics {
     }
 
     /// Stores the decisions that a subscription made at `at` about events published earlier.
-    /// `decided` is sorted by sequence. Skips events that are no longer retained.
+    /// `decided` is sorted by sequence. Skips events that are erased or no longer retained.
     pub(crate) fn add_decisions(
         &mut self,
         tables: &mut dyn Tables,
@@ -304,6 +309,7 @@ impl Topics {
             while let Some((sequence, decisions)) = decided.next_if(|(next, _)| *next <= last) {
                 row_decisions.push((position(first, sequence), decisions));
             }
+            row_decisions.retain(|(position, _)| !row.is_erased(*position));
             update(&mut row, row_decisions);
             tables.put(&keys::retained(id, last), row.encode());
         }

@@ -4,6 +4,7 @@
 
 pub mod dead_letter;
 pub mod decision;
+pub mod erasure;
 pub mod exit;
 pub mod intake;
 pub mod kind;

@@ -25,7 +25,9 @@ impl Node {
         let changes_catalog = match &proposal.command {
             Command::Catalog(command) => !matches!(
                 **command,
-                CatalogCommand::Note { .. } | CatalogCommand::NoteRedo(_)
+                CatalogCommand::Note { .. }
+                    | CatalogCommand::NoteRedo(_)
+                    | CatalogCommand::NoteErasure(_)
             ),
             _ => false,
         };

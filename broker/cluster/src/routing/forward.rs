@@ -23,7 +23,7 @@ use millrace_model::log::outcome::Rewound;
 use millrace_model::log::outcome::{Accepted, Lease};
 use millrace_model::log::query::Footprint;
 use millrace_model::log::query::{
-    DeliveryRecords, EventRecord, ParkedEvent, PeekedEntry, RetainedEvents,
+    DeliveryRecords, EventRecord, EventState, HeldPage, ParkedEvent, PeekedEntry, RetainedEvents,
 };
 use millrace_model::messaging::decision::Decisions;
 use millrace_model::messaging::exit::ExitPage;
@@ -47,7 +47,7 @@ use millrace_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::trail::{self, PlainRecord, RedoRecord};
+use super::trail::{self, CountedRecord, PlainRecord};
 use crate::group::members::{GroupChange, GroupChangeError};
 use crate::peer::message::cut;
 use crate::peer::records::LogMark;
@@ -335,10 +335,12 @@ pub(crate) enum WireQueryResponse {
     Acceptances(Vec<Acceptance>),
     Records(Vec<EventRecord>),
     Delays(Vec<(u64, Option<u64>)>),
-    /// As `Trail`, if a record has the counts of a redo. Since format 7.
-    RedoTrail(Vec<RedoRecord>),
+    /// As `Trail`, if a record has the counts of a redo or an erasure. Since format 7.
+    CountedTrail(Vec<CountedRecord>),
     Exits(ExitPage),
     Rewindable(Rewound),
+    Held(HeldPage),
+    EventStates(Vec<EventState>),
 }
 
 /// The wire form of `Unavailable`.
@@ -403,7 +405,7 @@ impl WireQueryResponse {
             QueryResponse::LeasesOf(leases) => Self::LeasesOf(leases),
             QueryResponse::LastUse(at) => Self::LastUse(at),
             QueryResponse::Trail(records) => {
-                trail::plain(trail::to_wire(records)).map_or_else(Self::RedoTrail, Self::Trail)
+                trail::plain(trail::to_wire(records)).map_or_else(Self::CountedTrail, Self::Trail)
             }
             QueryResponse::Cursor(cursor, last) => Self::Cursor(cursor, last),
             QueryResponse::State(entries) => Self::State(entries),
@@ -419,6 +421,8 @@ impl WireQueryResponse {
             QueryResponse::Time(at) => Self::Time(at),
             QueryResponse::Exits(page) => Self::Exits(page),
             QueryResponse::Rewindable(count) => Self::Rewindable(count),
+            QueryResponse::Held(page) => Self::Held(page),
+            QueryResponse::EventStates(states) => Self::EventStates(states),
             QueryResponse::Catalog(_) | QueryResponse::Audit(_) => return None,
         })
     }
@@ -441,7 +445,7 @@ impl From<WireQueryResponse> for QueryResponse {
             WireQueryResponse::LeasesOf(leases) => Self::LeasesOf(leases),
             WireQueryResponse::LastUse(at) => Self::LastUse(at),
             WireQueryResponse::Trail(records) => Self::Trail(trail::from_wire(records)),
-            WireQueryResponse::RedoTrail(records) => Self::Trail(trail::from_wire(records)),
+            WireQueryResponse::CountedTrail(records) => Self::Trail(trail::from_wire(records)),
             WireQueryResponse::Cursor(cursor, last) => Self::Cursor(cursor, last),
             WireQueryResponse::State(entries) => Self::State(entries),
             WireQueryResponse::Redos(redos) => Self::Redos(redos),
@@ -456,6 +460,8 @@ impl From<WireQueryResponse> for QueryResponse {
             WireQueryResponse::Time(at) => Self::Time(at),
             WireQueryResponse::Exits(page) => Self::Exits(page),
             WireQueryResponse::Rewindable(count) => Self::Rewindable(count),
+            WireQueryResponse::Held(page) => Self::Held(page),
+            WireQueryResponse::EventStates(states) => Self::EventStates(states),
         }
     }
 }

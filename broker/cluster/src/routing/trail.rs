@@ -1,6 +1,6 @@
 //! The wire forms of audit records. Their stored form omits empty fields, which only JSON allows.
 
-use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord, RedoCounts};
+use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord, ErasureCounts, RedoCounts};
 use millrace_model::base::digest::Digest;
 use millrace_model::{Revision, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -17,17 +17,17 @@ pub(crate) struct PlainRecord {
     hash: Digest,
 }
 
-/// A record with the counts of a redo, if it has any.
+/// A record with the counts of a redo or an erasure, if it has any.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct RedoRecord(PlainRecord, Option<RedoCounts>);
+pub(crate) struct CountedRecord(PlainRecord, Option<RedoCounts>, Option<ErasureCounts>);
 
-impl From<PlainRecord> for RedoRecord {
+impl From<PlainRecord> for CountedRecord {
     fn from(plain: PlainRecord) -> Self {
-        Self(plain, None)
+        Self(plain, None, None)
     }
 }
 
-pub(super) fn to_wire(records: Vec<ChainedRecord>) -> Vec<RedoRecord> {
+pub(super) fn to_wire(records: Vec<ChainedRecord>) -> Vec<CountedRecord> {
     let records = records.into_iter().map(|ChainedRecord { record, hash }| {
         let AuditEntry {
             sequence,
@@ -37,6 +37,7 @@ pub(super) fn to_wire(records: Vec<ChainedRecord>) -> Vec<RedoRecord> {
             resource,
             revision,
             redo,
+            erasure,
         } = record;
         let plain = PlainRecord {
             sequence,
@@ -47,25 +48,27 @@ pub(super) fn to_wire(records: Vec<ChainedRecord>) -> Vec<RedoRecord> {
             revision,
             hash,
         };
-        RedoRecord(plain, redo)
+        CountedRecord(plain, redo, erasure)
     });
 
     records.collect()
 }
 
 /// Returns the records in the form that every release reads, if that holds them.
-pub(super) fn plain(records: Vec<RedoRecord>) -> Result<Vec<PlainRecord>, Vec<RedoRecord>> {
-    if records.iter().any(|RedoRecord(_, redo)| redo.is_some()) {
+pub(super) fn plain(records: Vec<CountedRecord>) -> Result<Vec<PlainRecord>, Vec<CountedRecord>> {
+    let has_counts =
+        |CountedRecord(_, redo, erasure): &CountedRecord| redo.is_some() || erasure.is_some();
+    if records.iter().any(has_counts) {
         return Err(records);
     }
     Ok(records
         .into_iter()
-        .map(|RedoRecord(plain, _)| plain)
+        .map(|CountedRecord(plain, ..)| plain)
         .collect())
 }
 
-pub(super) fn from_wire(records: Vec<impl Into<RedoRecord>>) -> Vec<ChainedRecord> {
-    let chain = |RedoRecord(plain, redo)| ChainedRecord {
+pub(super) fn from_wire(records: Vec<impl Into<CountedRecord>>) -> Vec<ChainedRecord> {
+    let chain = |CountedRecord(plain, redo, erasure)| ChainedRecord {
         record: AuditEntry {
             sequence: plain.sequence,
             at: plain.at,
@@ -74,6 +77,7 @@ pub(super) fn from_wire(records: Vec<impl Into<RedoRecord>>) -> Vec<ChainedRecor
             resource: plain.resource,
             revision: plain.revision,
             redo,
+            erasure,
         },
         hash: plain.hash,
     };
@@ -107,6 +111,7 @@ mod tests {
                     resource: "queue/orders".to_owned(),
                     revision: Revision(4),
                     redo,
+                    erasure: None,
                 };
                 ChainedRecord::new(None, record)
             }));

@@ -1,10 +1,10 @@
 //! The audit log: a hash chain with a record of each catalog change, written in the same log entry
 //! as the change.
 
-use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord, RedoCounts};
+use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord};
 use millrace_model::base::digest::Digest;
 use millrace_model::base::row;
-use millrace_model::log::command::CatalogCommand;
+use millrace_model::log::command::{CatalogCommand, ErasureNote};
 use millrace_model::{Fault, PayloadRef, Tables, limit};
 
 use super::{CatalogEdit, ChangeResult};
@@ -60,27 +60,37 @@ impl CatalogEdit<'_> {
         action: String,
         resource: String,
     ) -> Result<(), Fault> {
-        self.append_audit_record_with(actor, action, resource, None)
+        self.append_audit_record_with(actor, action, resource, |_| {})
     }
 
+    pub(super) fn note_erasure(&mut self, note: ErasureNote) -> Result<(), Fault> {
+        self.append_audit_record_with(note.actor, note.action, note.resource, |record| {
+            record.erasure = Some(note.counts);
+        })
+    }
+
+    /// As [`Self::append_audit_record`]. `add_counts` fills in the record's optional fields.
     pub(super) fn append_audit_record_with(
         &mut self,
         actor: Actor,
         action: String,
         resource: String,
-        redo: Option<RedoCounts>,
+        add_counts: impl FnOnce(&mut AuditEntry),
     ) -> Result<(), Fault> {
         let previous_hash = read_hash(self.tables, self.state.audit_sequence)?;
         self.state.audit_sequence += 1;
-        let record = AuditEntry {
+        let mut record = AuditEntry {
             sequence: self.state.audit_sequence,
             at: self.at(),
             actor,
             action,
             resource,
             revision: self.state.revision,
-            redo,
+            redo: None,
+            erasure: None,
         };
+        add_counts(&mut record);
+
         let key = keys::audit_record(record.sequence);
         let chained = ChainedRecord::new(previous_hash, record);
         self.tables.insert(&key, row::encode_json(&chained));

@@ -6,7 +6,7 @@
 
 use millrace_model::jobs::cursor::{BlockReason, Cursor, Replaying, Start};
 use millrace_model::log::command::{Advance, Park, Replanned, Replay};
-use millrace_model::log::query::{DeliveryRecordQuery, EventsWanted};
+use millrace_model::log::query::{DeliveryRecordQuery, EventsWanted, RetainedEventRef};
 use millrace_model::messaging::decision::{EventOutputs, Verdict};
 use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::messaging::state::Size;
@@ -57,6 +57,8 @@ enum Stop {
     Refused(Refusal),
     /// The next timer must wait, for the group's time or for an event that has just arrived.
     NotDue,
+    /// The next event was erased after the step was planned.
+    Erased,
 }
 
 /// Converts a refusal into the reason why a subscription or a redo is blocked.
@@ -175,7 +177,7 @@ impl Machine<dyn Tables> {
         updated.go_to(cursor.next.max(progress.last_done + 1));
         updated.obstacle = match progress.stop {
             Some(Stop::Refused(refusal)) => Some(to_block_reason(&refusal)),
-            Some(Stop::NotDue) => None,
+            Some(Stop::NotDue | Stop::Erased) => None,
             None => advance.obstacle.clone(),
         };
         if updated != cursor || progress.fired > 0 {
@@ -268,6 +270,8 @@ impl Machine<dyn Tables> {
                         Err(refusal) => progress.stop = Some(Stop::Refused(refusal)),
                     }
                 }
+            } else if stored.is_some_and(RetainedEventRef::is_erased) {
+                progress.stop = Some(Stop::Erased);
             } else {
                 let stored =
                     stored.ok_or_else(|| Fault::new("apply a plan", NOT_THE_NEXT_EVENT))?;

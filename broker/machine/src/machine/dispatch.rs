@@ -45,6 +45,8 @@ impl Machine<dyn Tables> {
             Command::Retract(wrong) => {
                 return self.delete_entry(wrong.queue, wrong.sequence, Exit::Retracted);
             }
+            Command::EraseEvents(erase) => return self.erase_events(&erase),
+            Command::EraseMessages(erase) => return self.erase_messages(&erase),
             Command::Redrive(redrive) => return self.redrive(&redrive),
             Command::RedriveStep(step) => return self.redrive_step(step),
             Command::RedriveSelected(redrive) => return self.redrive_selected(&redrive),

@@ -193,6 +193,15 @@ impl Machine<dyn Tables> {
                 let counted = queue.count_rewindable(&self.tables, accepted, *from)?;
                 Ok(QueryResponse::Rewindable(counted))
             }),
+            Query::Held {
+                holder,
+                from,
+                limit,
+            } => self.held_page(*holder, *from, *limit),
+            Query::EventStates { topic, sequences } => {
+                let states = self.topics.event_states(&self.tables, *topic, sequences);
+                states.map(QueryResponse::EventStates)
+            }
             Query::Audit => self.run_audit(),
         }
     }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use millrace_model::base::row as codec;
 use millrace_model::log::command::{MoveChunk, MovedAcked, Rewind};
 use millrace_model::log::outcome::Rewound;
+use millrace_model::log::query::HeldMessage;
 use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{EntryMetadata, Fault, Feature, PayloadRef, Tables, Timestamp, limit};
@@ -33,7 +34,7 @@ pub(crate) struct AckedRange {
 pub(crate) struct AckedEntry {
     pub(crate) payload: PayloadRef,
     enqueued_at: Timestamp,
-    marks: EntryMetadata,
+    pub(crate) marks: EntryMetadata,
 }
 
 impl AckedEntry {
@@ -194,6 +195,50 @@ impl Queue {
             Ok((sequence, AckedEntry::decode(value)?))
         });
         rows.collect()
+    }
+
+    /// Returns up to `limit` acked entries, from the sequence `from` on.
+    pub(crate) fn held_acked(
+        &self,
+        tables: &dyn Tables,
+        from: u64,
+        limit: usize,
+    ) -> Result<Vec<HeldMessage>, Fault> {
+        let Some(first) = self.first_acked() else {
+            return Ok(Vec::new());
+        };
+
+        let rows = self.scan_acked(tables, from.max(first), u64::MAX, limit)?;
+        let messages = rows.into_iter().map(|(sequence, entry)| HeldMessage {
+            sequence,
+            since: entry.enqueued_at,
+            payload: entry.payload,
+            origin: entry.marks.origin,
+            detail: None,
+        });
+        Ok(messages.collect())
+    }
+
+    /// Deletes an acked entry with this payload. Returns whether it was there.
+    pub(crate) fn erase_acked(
+        &mut self,
+        tables: &mut dyn Tables,
+        sequence: u64,
+        payload: PayloadRef,
+    ) -> Result<bool, Fault> {
+        // Rows below the first were purged, and belong to a sweep.
+        if self.first_acked().is_none_or(|first| sequence < first) {
+            return Ok(false);
+        }
+        let value = tables.get(&keys::sequenced(keys::ACKED, self.id.0, sequence))?;
+        let entry = value.as_deref().map(AckedEntry::decode).transpose()?;
+        if entry.is_none_or(|entry| entry.payload != payload) {
+            return Ok(false);
+        }
+
+        self.remove_acked(tables, sequence);
+        tables.release(payload, 1);
+        Ok(true)
     }
 
     /// Removes the row of an acked entry. The caller takes over its reference to the payload.

@@ -80,7 +80,7 @@ impl Topics {
     }
 
     /// Returns a subscription's recorded outputs for a range of events, omitting those that it did
-    /// not match.
+    /// not match, and erased ones.
     pub(crate) fn subscription_outputs(
         &self,
         tables: &dyn Tables,
@@ -101,7 +101,9 @@ impl Topics {
                 row_events(&numbered).filter(|event| (from..next).contains(&event.sequence))
             {
                 let position = position(numbered.first, event.sequence);
-                if let Some(outputs) = numbered.row.outputs_of(position, selection.subscription) {
+                if !event.is_erased()
+                    && let Some(outputs) = numbered.row.outputs_of(position, selection.subscription)
+                {
                     events.push((event, outputs));
                 }
             }
@@ -401,7 +403,7 @@ fn read_rows(
 fn row_events(
     NumberedRow { first, row }: &NumberedRow,
 ) -> impl DoubleEndedIterator<Item = RetainedEventRef> {
-    let payloads = row.payloads().enumerate();
+    let payloads = row.places().enumerate();
     payloads.map(move |(ordinal, payload)| RetainedEventRef {
         sequence: first + ordinal as u64,
         accepted_at: row.at,

@@ -73,7 +73,7 @@ impl Topic {
             for (key, value) in rows {
                 let row = EventRow::decode(&value)?;
                 self.oldest = row.at;
-                let row_work = 1 + row.payloads().len() / EVENTS_PER_WORK;
+                let row_work = 1 + row.places().len() / EVENTS_PER_WORK;
                 if work + row_work > budget || !should_drop(self, &row) {
                     return Ok(work);
                 }

@@ -36,7 +36,8 @@ pub(crate) struct EventRow {
     pub(super) delays: Option<Vec<(u32, u64)>>,
 }
 
-/// The location of an event's payload in the log entry's body, and the CRC-32C of its id.
+/// The location of an event's payload in the log entry's body, and the CRC-32C of its id. All three
+/// are zero if the event is erased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Event {
     offset: u32,
@@ -61,7 +62,8 @@ impl EventRow {
 
     /// Points the row to copies of its events, which are in one log entry.
     pub(super) fn relocate(&mut self, payloads: &[PayloadRef]) {
-        for (event, payload) in self.events.iter_mut().zip(payloads) {
+        let stored = self.events.iter_mut().filter(|event| event.len > 0);
+        for (event, payload) in stored.zip(payloads) {
             self.index = payload.index;
             event.offset = payload.offset;
         }
@@ -217,6 +219,38 @@ impl EventRow {
         }
     }
 
+    /// Erases the events at these sorted positions, and returns the payloads to release. Their
+    /// sides and deliveries stay.
+    pub(super) fn erase(&mut self, positions: &[u32]) -> Vec<PayloadRef> {
+        let mut released = Vec::new();
+        let mut records = Vec::new();
+        for &position in positions {
+            if self.is_erased(position) {
+                continue;
+            }
+
+            let event = &mut self.events[position as usize];
+            released.push(PayloadRef {
+                index: self.index,
+                offset: std::mem::take(&mut event.offset),
+                len: std::mem::take(&mut event.len),
+            });
+            event.id_crc = [0; 4];
+
+            for mut part in self.decisions(position) {
+                part.forget_content();
+                records.push((position, part));
+            }
+        }
+
+        self.replace_records(records);
+        released
+    }
+
+    pub(super) fn is_erased(&self, position: u32) -> bool {
+        self.events[position as usize].len == 0
+    }
+
     /// Returns the invariant that the decisions violate, if any.
     pub(super) fn violation(&self) -> Option<&'static str> {
         let events = self.runs.iter().map(|run| u64::from(run.events));
@@ -236,7 +270,7 @@ impl EventRow {
         row::decode("events of a topic", value)
     }
 
-    pub(super) fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.events.len() as u64
     }
 
@@ -244,9 +278,13 @@ impl EventRow {
         self.events.iter().map(|event| u64::from(event.len)).sum()
     }
 
-    pub(crate) fn payloads(
-        &self,
-    ) -> impl DoubleEndedIterator<Item = PayloadRef> + ExactSizeIterator {
+    /// Returns the payloads that the row refers to.
+    pub(crate) fn payloads(&self) -> impl Iterator<Item = PayloadRef> {
+        self.places().filter(|payload| payload.len > 0)
+    }
+
+    /// Returns the location of each event, which is empty for an erased one.
+    pub(super) fn places(&self) -> impl DoubleEndedIterator<Item = PayloadRef> + ExactSizeIterator {
         let index = self.index;
         self.events.iter().map(move |event| PayloadRef {
             index,

@@ -298,6 +298,30 @@ fn a_salvage_replaces_no_other_message_that_has_got_the_same_sequence() {
 }
 
 #[test]
+fn a_salvage_clears_the_origins_whose_sequences_will_be_reused() {
+    let mut all = cluster(2);
+    run(&mut all, TOPIC_GROUP, "publish t1 kept:q1%1 away=q1@2");
+    let surviving_entries = all.groups[&TOPIC_GROUP].log.len();
+    run(&mut all, TOPIC_GROUP, "publish t1 lost:q1%1 away=q1@2");
+    carry(&mut all, TOPIC_GROUP, GroupId(2), usize::MAX);
+
+    let length = |group: &Group| {
+        if group.id == TOPIC_GROUP {
+            surviving_entries
+        } else {
+            group.log.len()
+        }
+    };
+    let (groups, _) = salvage::of_cut(&all, length);
+
+    let entries = peek(&groups[&GroupId(2)], QueueId(1)).unwrap();
+    let origins = entries
+        .iter()
+        .map(|(_, entry)| entry.origin.map(|origin| origin.sequence));
+    assert_eq!(Vec::from_iter(origins), [Some(1), None]);
+}
+
+#[test]
 fn a_salvage_counts_no_order_among_the_deliveries_for_a_deleted_queue() {
     let mut all = with_corrections_in_transit();
     change(&mut all, "delete-queue work");

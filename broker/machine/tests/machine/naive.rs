@@ -108,6 +108,8 @@ impl Naive {
             | Command::Withhold(_)
             | Command::Retract(_)
             | Command::DropHistory
+            | Command::EraseEvents(_)
+            | Command::EraseMessages(_)
             | Command::Migrate(_)
             | Command::StartRedo(_)
             | Command::StopRedo(_)

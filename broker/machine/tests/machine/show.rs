@@ -295,6 +295,13 @@ pub(crate) fn answer(group: &Group, answer: &QueryResponse) -> Vec<String> {
             });
             shown.collect()
         }
+        QueryResponse::Held(page) => {
+            let messages = page.messages.iter();
+            Vec::from_iter(
+                messages.map(|held| format!("{} {:?}", held.sequence, group.text(held.payload))),
+            )
+        }
+        QueryResponse::EventStates(states) => vec![format!("{states:?}")],
         QueryResponse::Audit(audit) => vec![format!("violations {:?}", audit.violations)],
     }
 }

@@ -13,9 +13,9 @@ use millrace_model::config::lookup::LookupVersion;
 use millrace_model::config::plugin::{Description, World};
 use millrace_model::document::JsonDocument;
 use millrace_model::log::command::{
-    CatalogCommand, Close, CloseIf, Deduplication, Delivered, Discard, EndTransaction, Expect,
-    Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, RemoteTargets, Retract,
-    RetryNow, Rewind, Send, SettleVerb, Settlement, StartRedrive, StopRedrive, SyncTime,
+    CatalogCommand, Close, CloseIf, Deduplication, Delivered, Discard, EndTransaction, EraseEvents,
+    Expect, Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, RemoteTargets,
+    Retract, RetryNow, Rewind, Send, SettleVerb, Settlement, StartRedrive, StopRedrive, SyncTime,
 };
 use millrace_model::rollout::deployment::{DeploymentDetails, OldState};
 use millrace_model::{
@@ -490,6 +490,13 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
         "retract" => Command::Retract(Retract {
             queue: queue(),
             sequence: line.word(1).parse().unwrap(),
+        }),
+        "erase" => Command::EraseEvents(EraseEvents {
+            topic: TopicId(line.id(0)),
+            sequences: line.words[1..]
+                .iter()
+                .map(|word| word.parse().unwrap())
+                .collect(),
         }),
         "drop-history" => Command::DropHistory,
         "give-way" => cursors::give_way(line),

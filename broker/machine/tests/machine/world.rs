@@ -113,6 +113,9 @@ impl Group {
 
     /// The text of a payload.
     pub(crate) fn text(&self, place: PayloadRef) -> String {
+        if place.len == 0 {
+            return String::new();
+        }
         let from = place.offset as usize;
         let bytes = self.log[&place.index].slice(from..from + place.len as usize);
         String::from_utf8(bytes.to_vec()).unwrap()

@@ -98,6 +98,8 @@ words! {
         MoveQueue = "move_queue",
         /// Take a backup: everything that the cluster holds.
         Backup = "backup",
+        /// Delete retained events, parked events or messages for good, by their content.
+        Erase = "erase",
     }
 }
 
@@ -167,6 +169,7 @@ impl Kind {
                 A::Publish,
                 A::Peek,
                 A::PutPolicy,
+                A::Erase,
             ],
             Self::Subscription => &[
                 A::List,
@@ -176,6 +179,7 @@ impl Kind {
                 A::Peek,
                 A::Redrive,
                 A::Discard,
+                A::Erase,
             ],
             Self::Queue => &[
                 A::List,
@@ -192,6 +196,7 @@ impl Kind {
                 A::Purge,
                 A::Redrive,
                 A::PutPolicy,
+                A::Erase,
             ],
             Self::Plugin => &[A::List, A::Get, A::Put, A::Delete, A::Use, A::Check],
             Self::Lookup => &[A::List, A::Get, A::Put, A::Delete, A::Use],

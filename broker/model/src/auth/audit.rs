@@ -46,6 +46,19 @@ pub struct AuditEntry {
     /// What a step of a redo has done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redo: Option<RedoCounts>,
+    /// What a step of an erasure deletes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure: Option<ErasureCounts>,
+}
+
+/// What a step of an erasure deletes from one topic, queue or parked list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = AuditedErasure)]
+pub struct ErasureCounts {
+    /// The number of events or messages.
+    pub count: u64,
+    /// The caller's reference, such as the number of a ticket.
+    pub reference: Option<String>,
 }
 
 /// The messages that a step of a redo has sent and deleted.

@@ -55,6 +55,8 @@ pub enum UnknownReason {
     OutOfOrder,
     /// The right message would have expired by now.
     Expired,
+    /// The events were erased.
+    Erased,
 }
 
 impl UnknownReason {
@@ -96,6 +98,7 @@ impl UnknownReason {
             Self::LaterSubscription => "events from before a subscription that would now take them",
             Self::OutOfOrder => "events whose correction would follow later messages of its key",
             Self::Expired => "events whose right message would have expired",
+            Self::Erased => "events that were erased",
         }
     }
 }

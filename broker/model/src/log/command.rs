@@ -12,6 +12,7 @@ mod close;
 mod conclude;
 mod correct;
 mod cursor;
+mod erase;
 mod expect;
 mod import;
 mod keyed;
@@ -41,6 +42,7 @@ pub use close::{Close, CloseIf};
 pub use conclude::{Concluded, EndTransaction};
 pub use correct::{CorrectEvents, EventCorrection, RedoNote, RestoreOrder, Retract, Withhold};
 pub use cursor::{Advance, Migrate, Replay, SetState, StageState};
+pub use erase::{EraseEvents, EraseMessages, ErasureNote};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
 pub use keyed::IdempotentCommand;
@@ -177,6 +179,10 @@ pub enum Command {
     /// Drops a part of the queues' histories, because most members' disks are nearly full. Needs
     /// [`crate::Feature::History`].
     DropHistory,
+    /// Needs [`crate::Feature::Erasure`].
+    EraseEvents(EraseEvents),
+    /// Needs [`crate::Feature::Erasure`].
+    EraseMessages(EraseMessages),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

@@ -1,5 +1,6 @@
 //! Read-only queries of a group, and their responses.
 
+mod held;
 mod peeked;
 
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,7 @@ use crate::rollout::redo::RedoTask;
 use crate::time::Timestamp;
 use std::sync::Arc;
 
+pub use held::{EventState, HeldMessage, HeldPage, MessageHolder};
 pub use peeked::{EntryState, PeekedEntry};
 
 /// A query. It runs between two batches, against the applied state.
@@ -233,6 +235,23 @@ pub enum Query {
         /// The first sequence to examine.
         from: u64,
     },
+    /// The messages of a place. Refused during a move, and so omits none. Needs
+    /// [`crate::Feature::Erasure`].
+    Held {
+        /// The place.
+        holder: MessageHolder,
+        /// The lowest sequence.
+        from: u64,
+        /// The maximum number of messages.
+        limit: u32,
+    },
+    /// The state of each of these events. Needs [`crate::Feature::Erasure`].
+    EventStates {
+        /// The topic.
+        topic: TopicId,
+        /// Their sequences, in order.
+        sequences: Vec<u64>,
+    },
 }
 
 /// All that a topic has recorded of an event.
@@ -373,6 +392,10 @@ pub enum QueryResponse {
     Exits(ExitPage),
     /// The count of one step of a rewind.
     Rewindable(Rewound),
+    /// Messages of a place.
+    Held(HeldPage),
+    /// The states of events, in the order of the query.
+    EventStates(Vec<EventState>),
 }
 
 /// The deliveries that a subscription made of a range of retained events.
@@ -404,8 +427,16 @@ pub struct RetainedEventRef {
     pub sequence: u64,
     /// When it was accepted.
     pub accepted_at: Timestamp,
-    /// The stored event.
+    /// The stored event. That of an erased one is empty, and must not be read.
     pub payload: PayloadRef,
+}
+
+impl RetainedEventRef {
+    /// Whether only the event's position is left.
+    #[must_use]
+    pub fn is_erased(&self) -> bool {
+        self.payload.len == 0
+    }
 }
 
 /// One parked event.

@@ -324,6 +324,16 @@ impl Decisions {
         number.parse().ok().map(Revision)
     }
 
+    /// Removes what tells of the event's content: the reasons and the hashes of the outputs.
+    pub fn forget_content(&mut self) {
+        for decision in &mut self.decisions {
+            decision.reason = None;
+            if let Some(edited) = &mut decision.edited {
+                edited.content_hashes.clear();
+            }
+        }
+    }
+
     /// Whether it is at its limit, so that decisions or deliveries may be missing.
     #[must_use]
     pub fn may_be_cut(&self) -> bool {

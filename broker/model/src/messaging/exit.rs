@@ -29,6 +29,8 @@ pub enum Exit {
     Deleted,
     /// A redo found it wrong.
     Retracted,
+    /// An erasure deleted it.
+    Erased,
     /// It was the oldest entry of a full queue, and was dropped for a new one.
     Dropped,
     /// It was redriven into this queue.
@@ -48,6 +50,7 @@ impl Exit {
             Self::DeadLettered(_) => ExitOutcome::DeadLettered,
             Self::Deleted => ExitOutcome::Deleted,
             Self::Retracted => ExitOutcome::Retracted,
+            Self::Erased => ExitOutcome::Erased,
             Self::Dropped => ExitOutcome::Dropped,
             Self::Redriven(_) => ExitOutcome::Redriven,
             Self::Unrecorded => return None,
@@ -78,11 +81,13 @@ pub enum ExitOutcome {
     Deleted,
     /// A redo found it wrong.
     Retracted,
+    /// An erasure deleted it.
+    Erased,
 }
 
 impl ExitOutcome {
     /// The names in the API, in the order of the variants.
-    pub const NAMES: [&str; 9] = [
+    pub const NAMES: [&str; 10] = [
         "acknowledged",
         "rejected",
         "expired",
@@ -92,6 +97,7 @@ impl ExitOutcome {
         "purged",
         "deleted",
         "retracted",
+        "erased",
     ];
 
     /// The name in the API.

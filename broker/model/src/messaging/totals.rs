@@ -141,7 +141,7 @@ impl QueueTotals {
             Exit::Acked | Exit::Rejected => &mut self.acked,
             Exit::Expired => &mut self.expired,
             Exit::DeadLettered(_) => &mut self.dead_lettered,
-            Exit::Deleted | Exit::Retracted | Exit::AckedLate | Exit::Unrecorded => {
+            Exit::Deleted | Exit::Retracted | Exit::Erased | Exit::AckedLate | Exit::Unrecorded => {
                 &mut self.deleted
             }
             Exit::Dropped => &mut self.dropped,

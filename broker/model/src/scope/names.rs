@@ -495,6 +495,7 @@ impl Names for CatalogCommand {
             | C::UpdateChange(_)
             | C::PutPart { .. }
             | C::NoteRedo(_)
+            | C::NoteErasure(_)
             | C::Note { .. } => {}
         }
     }

@@ -123,7 +123,9 @@ impl CatalogEdit<'_> {
             } else {
                 "subscription:redrive"
             };
-            self.append_audit_record_with(note.actor, action.to_owned(), resource, Some(counts))?;
+            self.append_audit_record_with(note.actor, action.to_owned(), resource, |record| {
+                record.redo = Some(counts);
+            })?;
         }
         Ok(())
     }

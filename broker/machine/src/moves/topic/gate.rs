@@ -3,6 +3,7 @@
 use millrace_model::log::command::{
     ImportTarget, Park, Publish, RemoteTargets, Replanned, Transferred,
 };
+use millrace_model::log::query::MessageHolder;
 use millrace_model::{Command, KeyScope, Query, SubscriptionId, Tables};
 
 use super::Phase;
@@ -47,6 +48,10 @@ impl Machine<dyn Tables> {
                     || parks.any(|(list, _)| self.is_subscription_moving(*list))
             }
             Command::Discard(discard) => self.is_subscription_moving(discard.subscription),
+            Command::EraseEvents(erase) => is_topic_moving(erase.topic),
+            Command::EraseMessages(erase) => {
+                matches!(erase.holder, MessageHolder::Parked(list) if self.is_subscription_moving(list))
+            }
             Command::Replay(replay) => self.is_subscription_moving(replay.subscription),
             Command::SetState(set) => self.is_subscription_moving(set.subscription),
             Command::StageState(stage) => self.is_subscription_moving(stage.subscription),
@@ -109,12 +114,17 @@ impl Machine<dyn Tables> {
             | Query::Decisions { topic, .. }
             | Query::Records { topic, .. }
             | Query::Delays { topic, .. }
+            | Query::EventStates { topic, .. }
             | Query::Acceptances { topic, .. } => moves.phase(*topic).is_some(),
             Query::EventsSoFar { topic, .. } => moves.phase(*topic).is_some_and(|phase| {
                 !phase.accepts_events() && !matches!(phase, Phase::Leaving(_))
             }),
             Query::Made(selection) => moves.phase(selection.topic).is_some(),
             Query::Parked { subscription, .. }
+            | Query::Held {
+                holder: MessageHolder::Parked(subscription),
+                ..
+            }
             | Query::State { subscription, .. }
             | Query::Timers { subscription, .. }
             | Query::Cursor(subscription)

@@ -13,6 +13,7 @@ use crate::deduplication::{Deduplications, RecordPage};
 use crate::references::references;
 use crate::storage::keys::{self, TopicRow};
 use crate::storage::scan::{after, damaged};
+use crate::topic::EventRow;
 
 /// The rows per scan. Small, because a plugin's value can have 64 KiB.
 const SCAN_ROWS: usize = 64;
@@ -245,11 +246,15 @@ impl Machine<dyn Tables> {
             return Err(damaged("events of a topic"));
         }
 
+        // Erased events have no payload, so the rows are counted.
+        let mut next_before = before;
         for row in rows.into_iter().rev() {
+            let event_count = EventRow::decode(&row.1)?.len();
             if !part.add(row)? {
                 break;
             }
+            next_before -= event_count;
         }
-        Ok(TopicStage::Events(before - part.payloads.len() as u64))
+        Ok(TopicStage::Events(next_before))
     }
 }

@@ -133,7 +133,7 @@ impl Machine<dyn Tables> {
             }
             TopicRow::Events => {
                 let row = EventRow::decode(value)?;
-                let row_payloads = take_payloads(payloads, row.payloads().len() as u32)?;
+                let row_payloads = take_payloads(payloads, row.payloads().count() as u32)?;
                 let tables = &mut self.tables;
                 let last = sequence()?;
                 let is_retained =

@@ -174,7 +174,8 @@ impl Machine<dyn Tables> {
             .topics
             .records(&self.tables, command.topic, event.sequence, 1)?;
         let Some(stored) = stored.pop_if(|stored| {
-            stored.event.sequence == event.sequence && stored.decisions == event.expected
+            let is_retained = stored.event.sequence == event.sequence && !stored.event.is_erased();
+            is_retained && stored.decisions == event.expected
         }) else {
             return Ok(Err(stale));
         };

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AccessRequest, Action, Kind};
+use super::{AccessRequest, Action, Effect, Kind};
 use crate::base::account::Account;
 use crate::filter::Wildcard;
 
@@ -25,6 +25,24 @@ impl ActionPattern {
     pub fn matches(self, access: &AccessRequest<'_>) -> bool {
         self.kind.is_none_or(|kind| kind == access.kind)
             && self.action.is_none_or(|action| action == access.action)
+    }
+
+    /// As [`Self::matches`], for a statement with this effect. Policies that were written before
+    /// erasures existed must not gain them, so a wildcard only denies these.
+    pub(super) fn applies(self, effect: Effect, access: &AccessRequest<'_>) -> bool {
+        let needs_name = effect == Effect::Allow && access.action == Action::Erase;
+        self.matches(access) && (!needs_name || self.is_erase())
+    }
+
+    /// Whether it names the action `erase`.
+    #[must_use]
+    pub fn is_erase(self) -> bool {
+        self.action == Some(Action::Erase)
+    }
+
+    /// Whether it is `*`.
+    pub(super) fn is_everything(self) -> bool {
+        self.kind.is_none() && self.action.is_none()
     }
 
     /// Whether it matches an action of one of these kinds.

@@ -63,6 +63,16 @@ impl PolicyConfig {
         })
     }
 
+    /// Whether a statement names the action `erase`.
+    #[must_use]
+    pub fn names_erase(&self) -> bool {
+        let mut actions = self
+            .statements
+            .iter()
+            .flat_map(|statement| &statement.actions);
+        actions.any(|action| action.is_erase())
+    }
+
     /// Validates the policy.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
@@ -130,9 +140,19 @@ impl Statement {
             // A deny of one resource refuses all, or else a list would reveal it.
             (Effect::Deny, false) | (Effect::Allow, true) => resource.touches(access),
         };
+        let mut actions = self.actions.iter();
+        let has_action = actions.any(|action| action.applies(self.effect, access));
+
         is_near(&self.from, access)
-            && self.actions.iter().any(|action| action.matches(access))
+            && (has_action || self.covers_everything())
             && self.resources.iter().any(applies)
+    }
+
+    /// Whether it has the action `*` on the resource `*`.
+    fn covers_everything(&self) -> bool {
+        let mut resources = self.resources.iter();
+        self.actions.iter().any(|action| action.is_everything())
+            && resources.any(|resource| resource.kind().is_none())
     }
 }
 
@@ -199,6 +219,21 @@ mod tests {
         assert!(!may(&all, "queue:purge", "queue/orders-eu"));
         assert!(!may(&all, "queue:receive", "queue/orders"));
         assert!(!may(&[], "queue:receive", "queue/orders-eu"));
+    }
+
+    #[test]
+    fn only_its_name_or_the_right_to_everything_allows_erase() {
+        let may_erase = |statements| may(&[policy(&statements)], "topic:erase", "topic/a");
+        let allow = |action, resource| json!({"actions": [action], "resources": [resource]});
+
+        assert!(may_erase(json!([allow("*", "*")])));
+        assert!(may_erase(json!([allow("topic:erase", "topic/a")])));
+        assert!(may_erase(json!([allow("*:erase", "topic/*")])));
+        assert!(!may_erase(json!([allow("topic:*", "*")])));
+        assert!(!may_erase(json!([allow("*", "topic/*")])));
+
+        let deny = json!({"effect": "deny", "actions": ["topic:*"], "resources": ["topic/a"]});
+        assert!(!may_erase(json!([allow("*", "*"), deny])));
     }
 
     #[test]

@@ -215,6 +215,16 @@ impl ResourcePolicyConfig {
             .any(|statement| statement.effect == Effect::Deny)
     }
 
+    /// Whether a statement names the action `erase`.
+    #[must_use]
+    pub fn names_erase(&self) -> bool {
+        let mut actions = self
+            .statements
+            .iter()
+            .flat_map(|statement| &statement.actions);
+        actions.any(|action| action.is_erase())
+    }
+
     /// Whether a deny lists a topic among its principals.
     #[must_use]
     pub fn denies_topics(&self) -> bool {
@@ -277,13 +287,22 @@ impl ResourceStatement {
                 let pointer = format!("{}/{index}", pointer_to("actions"));
                 problems.push(Problem::new(pointer, "unsupported_value", detail));
             }
+
+            // Otherwise whoever may set this policy would gain the right.
+            if action.is_erase() && self.effect == Effect::Allow {
+                let detail = format!("only the policy of a user or team can allow {action}");
+                let pointer = format!("{}/{index}", pointer_to("actions"));
+                problems.push(Problem::new(pointer, "unsupported_value", detail));
+            }
         }
         problems
     }
 
     /// Whether the statement's effect applies to a request: all its lists and conditions match.
     fn applies_to(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
-        self.actions.iter().any(|action| action.matches(access))
+        self.actions
+            .iter()
+            .any(|action| action.applies(self.effect, access))
             && self.covers(requester, access)
             && !self.exempts(requester, access)
             && is_near(&self.from, access)

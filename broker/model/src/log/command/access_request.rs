@@ -77,6 +77,7 @@ impl CatalogCommand {
             | C::UpdateChange(_)
             | C::By { .. }
             | C::NoteRedo(_)
+            | C::NoteErasure(_)
             | C::Note { .. } => return None,
         };
         Some(AccessRequest::new(action, resource))

@@ -324,6 +324,8 @@ pub enum CatalogCommand {
     },
     /// Records what a step of a redo has done. Needs [`crate::Feature::Repairs`].
     NoteRedo(Box<super::RedoNote>),
+    /// Records what an erasure deletes. Needs [`crate::Feature::Erasure`].
+    NoteErasure(Box<super::ErasureNote>),
     /// Creates or updates an account.
     PutAccount {
         /// Its number.

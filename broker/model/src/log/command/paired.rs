@@ -1,12 +1,12 @@
 //! Commands with the outcomes that belong to them.
 
-use super::Confirm;
 use super::{
     Advance, Close, Command, CorrectEvents, Deliver, Delivered, Discard, EndTransaction, Import,
     Migrate, Publish, Purge, Receive, ReceiveAfter, ReceiveUntried, Redo, Redrive, RedriveParked,
     RedriveSelected, RedriveStep, Replay, Retract, RetryNow, Rewind, Send, SetState, Settle,
     StageState, StartRedo, StartRedrive, StopRedo, StopRedrive, SyncTime, TakeOver, Withhold,
 };
+use super::{Confirm, EraseEvents, EraseMessages};
 use crate::Timestamp;
 use crate::base::refusal::Refusal;
 use crate::jobs::cursor::Cursor;
@@ -57,6 +57,8 @@ paired! {
     Settle => Settled(Settled),
     Purge => Purged(u64),
     Retract => Purged(u64),
+    EraseEvents => Purged(u64),
+    EraseMessages => Purged(u64),
     Close => Closed(Option<Timestamp>),
     Withhold => Closed(Option<Timestamp>),
     Redrive => Redriven(u64),
