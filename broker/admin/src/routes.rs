@@ -9,6 +9,7 @@ use millrace_gateway::http::route::{READ_ERRORS, Route, WRITE_ERRORS, delete, ge
 use millrace_gateway::http::router::Router;
 use millrace_model::auth::access::{PolicyConfig, ResourcePolicyConfig};
 use millrace_model::catalog::{Named, Queue, Topic};
+use millrace_model::messaging::erasure::{ErasureRequest, ErasureStep};
 use millrace_model::observe::alarm::AlarmConfig;
 use millrace_model::rollout::backtest::Backtest;
 use millrace_model::rollout::change::{ChangeRedo, ChangeRedoStep};
@@ -33,6 +34,7 @@ use crate::api::cluster::members::{self, AddBody, Cluster, TransferBody};
 use crate::api::cluster::moving::{self, MoveAnswer, MoveBody};
 use crate::api::cluster::placement::{self, BalancingBody, ClusterPlan};
 use crate::api::jobs::cursor::{self, CursorView, ReplayBody};
+use crate::api::jobs::erase;
 use crate::api::jobs::parked::{
     self, ParkedPurgeAnswer, ParkedPurgeBody, ParkedRedriveAnswer, ParkedRedriveBody, ParkedView,
 };
@@ -104,6 +106,7 @@ fn table() -> Vec<Route> {
         get("/v1/queues/{queue}/redrives/{sequence}", "get_redrive", redrives::show).returns::<RedriveView>(200).errors(READ_ERRORS),
         post("/v1/queues/{queue}/redrives", "start_redrive", redrives::start).keyed().takes::<StartRedriveBody>(false).returns::<RedriveView>(202).errors(WRITE_ERRORS),
         delete("/v1/queues/{queue}/redrives/{sequence}", "stop_redrive", redrives::stop).returns::<RedriveView>(200).errors(READ_ERRORS),
+        post("/v1/erase", "erase", erase::step).takes::<ErasureRequest>(true).returns::<ErasureStep>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/search", "search_queue", search::queue).takes::<QueueSearch>(false).returns::<FoundMessages<'_>>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/dead-letters/count", "count_dead_letters", dead_letters::count).takes::<LetterSearch>(false).returns::<LetterCounts>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/dead-letters/redrive", "redrive_dead_letters", dead_letters::redrive).takes::<LetterRedrive>(false).returns::<LettersProcessed>(200).errors(WRITE_ERRORS),

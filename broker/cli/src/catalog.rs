@@ -2,6 +2,7 @@
 //!
 //! May use `auth` for resource policies, `messaging` for parked events, and `observe` for explanations.
 
+pub(crate) mod erase;
 pub(crate) mod find;
 pub(crate) mod queue;
 pub(crate) mod resend;

@@ -34,7 +34,7 @@ pub use input::values::JsonArg;
 
 use admin::{cluster, doctor};
 use auth::{account, audit, collaborator, key, login, policy, team, user};
-use catalog::{find, queue, resend, retry, subscription, topic};
+use catalog::{erase, find, queue, resend, retry, subscription, topic};
 use client::Group;
 use jobs::{link, schedule};
 use messaging::{parked, publish, receive, settle};
@@ -116,6 +116,12 @@ pub enum Command {
     ///
     /// Exits with 1 if no event matches.
     Find(find::FindArgs),
+    /// Delete one person's events for good, with all messages that were made from them
+    ///
+    /// Selects as `find` does, shows what it would delete, and asks. What only mentions the text is
+    /// listed, with the command that removes it. Exits with 3 if anything is left or was not
+    /// searched. Run it again to finish an interrupted erasure.
+    Erase(erase::EraseArgs),
     /// Show how a retained event was routed and delivered
     Explain(explain::ExplainArgs),
     /// Show a live view of the busiest queues
@@ -195,6 +201,7 @@ impl Command {
             Self::Reject(args) => settle::reject(args).await,
             Self::Extend(args) => settle::extend(args).await,
             Self::Find(args) => args.run().await,
+            Self::Erase(args) => args.run().await,
             Self::Explain(args) => explain::run(args).await,
             Self::Top(args) => top::run(args).await,
             Self::Plugin(args) => plugin::run(args).await,

@@ -9,6 +9,7 @@
 pub(crate) mod attempt;
 pub(crate) mod cross_group;
 pub(crate) mod dead_letters;
+mod erase;
 pub(crate) mod event;
 pub(crate) mod exits;
 pub(crate) mod import;

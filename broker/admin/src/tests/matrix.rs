@@ -86,6 +86,8 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("import_messages", &["queue:send queue/work", "queue:put queue/work"]),
     ("import_parked", &["topic:publish topic/orders", "topic:put topic/orders", "subscription:put subscription/orders/all"]),
     ("delete_message", &["queue:purge queue/work"]),
+    ("delete_rewindable", &["queue:purge queue/work"]),
+    ("erase", &["topic:erase topic/orders", "topic:peek topic/orders"]),
     ("receive", &["queue:receive queue/work"]),
     ("ack", &["queue:ack queue/work"]),
     ("nack", &["queue:nack queue/work"]),

@@ -86,6 +86,7 @@ const BODIES: &[(&str, &str)] = &[
         r#"{"members": [{"topic": "orders", "subscription": "none", "config": null}]}"#,
     ),
     ("rewind", r#"{"sequence": 5}"#),
+    ("erase", r#"{"topics": ["orders"], "sequences": [9]}"#),
     ("resend", r#"{"from_time": "2027-01-04T10:00:00Z"}"#),
     ("prepare", r#"{"messages": []}"#),
     (

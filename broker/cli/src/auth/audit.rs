@@ -37,6 +37,13 @@ struct Record {
     operator: bool,
     subject: Option<String>,
     redo: Option<Redo>,
+    erasure: Option<Erasure>,
+}
+
+#[derive(Deserialize)]
+struct Erasure {
+    count: u64,
+    reference: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -93,6 +100,11 @@ pub(crate) async fn run(args: AuditArgs) -> Result<()> {
             row["user"] = "(operator)".into();
         } else if let Some(subject) = record.subject {
             row["user"] = subject.into();
+        }
+        if let Some(Erasure { count, reference }) = record.erasure {
+            let resource = row["resource"].as_str().unwrap_or_default();
+            let reference = reference.map_or(String::new(), |text| format!(", {text}"));
+            row["resource"] = format!("{resource} ({count} erased{reference})").into();
         }
         if let Some(redo) = record.redo {
             let resource = row["resource"].as_str().unwrap_or_default();

@@ -67,10 +67,16 @@ pub(crate) enum QueueVerb {
         /// Delete only the event with this sequence number, for example to cancel a delayed event
         #[arg(long, value_name = "N")]
         sequence: Option<u64>,
+        /// Delete the acknowledged event with that number, which `rewind_seconds` keeps
+        #[arg(long, requires = "sequence")]
+        rewindable: bool,
     },
     /// List a queue's events without receiving them
     Peek(PeekArgs),
     /// Search a queue's events by time and filter
+    ///
+    /// Acknowledged events that `rewind_seconds` keeps are not searched. `millrace erase --dry-run`
+    /// counts those too.
     Search(SearchArgs),
     /// List how and when messages left a queue
     History(history::HistoryArgs),
@@ -145,7 +151,11 @@ impl Verbs for QueueVerb {
             Self::Diagnose { name } => diagnosis::run(client, out, &name).await,
             Self::Pause { name } => pause::set(queues, &name, true).await,
             Self::Resume { name } => pause::set(queues, &name, false).await,
-            Self::Purge { name, sequence } => purge(client, out, &name, sequence).await,
+            Self::Purge {
+                name,
+                sequence,
+                rewindable,
+            } => purge(client, out, &name, sequence, rewindable).await,
             Self::Peek(peek) => peek.run(client, out).await,
             Self::Rewind(rewind) => rewind.run(client, out).await,
             Self::History(history) => history.run(client, out).await,
@@ -190,10 +200,30 @@ fn counts(name: &str, counters: &Counters) -> String {
     text
 }
 
-async fn purge(client: &mut Client, out: Output, name: &str, sequence: Option<u64>) -> Result<()> {
+async fn purge(
+    client: &mut Client,
+    out: Output,
+    name: &str,
+    sequence: Option<u64>,
+    is_rewindable: bool,
+) -> Result<()> {
     if let Some(sequence) = sequence {
-        let message = endpoint(name).then("messages").then(&sequence.to_string());
-        client.delete(message).await?;
+        let list = if is_rewindable {
+            "rewindable"
+        } else {
+            "messages"
+        };
+        let message = endpoint(name).then(list).then(&sequence.to_string());
+        let deletion = client.delete(message).await;
+        deletion.map_err(|error| {
+            let advice = "If it was acknowledged, and `rewind_seconds` keeps it, add --rewindable.";
+            if is_rewindable {
+                error
+            } else {
+                crate::failure::with_advice(error, "message_not_found", advice)
+            }
+        })?;
+
         let deleted = format!("event {sequence} deleted from {name}");
         return out.done(&deleted, &json!({ "purged": 1 }));
     }

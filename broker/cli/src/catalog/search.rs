@@ -38,6 +38,19 @@ pub(crate) struct Conditions {
 }
 
 impl Conditions {
+    /// Returns the texts of a filter policy that compares one field, and so identifies by them.
+    pub(super) fn identifying_texts(&self) -> Vec<String> {
+        let mut policy = serde_json::to_value(&self.policy).unwrap_or_default();
+        while let Some(members) = policy.as_object().filter(|members| members.len() == 1) {
+            policy = members.values().next().cloned().unwrap_or_default();
+        }
+
+        let values = policy.as_array().into_iter().flatten();
+        values
+            .filter_map(|value| value.as_str().map(str::to_owned))
+            .collect()
+    }
+
     pub(crate) fn fields(&self) -> Fields {
         let filter = Fields::default()
             .with("match", self.policy.as_ref())

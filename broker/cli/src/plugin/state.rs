@@ -41,6 +41,13 @@ pub(crate) enum StateVerb {
         /// Key of the timer
         key: String,
     },
+    /// Delete a key
+    Delete {
+        #[command(flatten)]
+        on: Target,
+        /// Key to delete
+        key: String,
+    },
     /// Show the value of a key
     Get {
         #[command(flatten)]
@@ -96,6 +103,11 @@ impl StateVerb {
                 let body = json!({"cancel_timers": [key]});
                 let response = client.post(endpoint(&on), &body).await?;
                 out.done("the timer was cancelled", &response)
+            }
+            Self::Delete { on, key } => {
+                let body = json!({"items": [{"key": key}]});
+                let response = client.post(endpoint(&on), &body).await?;
+                out.done("the state no longer has the key", &response)
             }
             Self::Get { on, key } => {
                 let response = client.get(endpoint(&on).query("key", Some(&key))).await?;

@@ -204,6 +204,8 @@ pub const CODES: &[Code] = &[
         .fix("Choose a dead-letter queue that has no dead-letter queue of its own."),
     code(409, "dead_letter_not_allowed", "The dead-letter queue does not accept dead letters from this queue.")
         .fix("Add the queue to `dead_letter_sources` of the dead-letter queue."),
+    code(409, "erasure_too_broad", "An erasure selects more than a tenth of a topic's retained events.")
+        .fix("Check the selection with `millrace erase --dry-run`. If it is right, add `--allow-broad`."),
     code(409, "default_account_only", "Only the default account, which owns the broker, can have alarms on nodes and groups.")
         .fix("Ask the broker's operator to create the alarm without `--account`."),
     code(409, "deployment_ended", "The deployment has ended.")

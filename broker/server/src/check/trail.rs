@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use millrace_cli::output::Output;
-use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord, RedoCounts};
+use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord, ErasureCounts, RedoCounts};
 use millrace_model::base::digest::Digest;
 use millrace_model::base::id::{KeyId, Revision};
 use millrace_model::{Name, Timestamp};
@@ -30,6 +30,7 @@ struct Saved {
     version: u64,
     hash: String,
     redo: Option<RedoCounts>,
+    erasure: Option<ErasureCounts>,
 }
 
 /// Checks that each record follows the one before it.
@@ -80,6 +81,7 @@ impl Saved {
             resource: self.resource,
             revision: Revision(self.version),
             redo: self.redo,
+            erasure: self.erasure,
         };
         let hash = digest(&self.hash)?;
         Some(ChainedRecord { record, hash })

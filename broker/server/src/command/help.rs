@@ -27,7 +27,7 @@ const GROUPS: [Group; 5] = [
     Group {
         title: "Events",
         explained: "publish receive find explain resend retry",
-        named: "parked send ack nack reject extend release",
+        named: "erase parked send ack nack reject extend release",
     },
     Group {
         title: RESOURCES,

@@ -1,8 +1,8 @@
 //! The audit log, which records each change and the principal who made it.
 
 use millrace_model::auth::access::AccessRequest;
-use millrace_model::auth::audit::{Actor, ChainedRecord};
-use millrace_model::log::command::CatalogCommand;
+use millrace_model::auth::audit::{Actor, ChainedRecord, ErasureCounts};
+use millrace_model::log::command::{CatalogCommand, ErasureNote};
 use millrace_model::{Account, Command, GroupId, Proposal, Query};
 
 use crate::auth::access::{Action, PrincipalId, Resource};
@@ -80,6 +80,31 @@ impl Auth<'_> {
             action: access.action_text(),
             resource: access.resource_text(),
         };
+        let proposal = Proposal::bare(Command::from(note));
+        self.context
+            .log()
+            .commit(GroupId::CATALOG, proposal)
+            .await?;
+        Ok(())
+    }
+
+    /// Records what an erasure is about to delete. It cannot be undone, so callers who need no
+    /// token are recorded too.
+    pub(crate) async fn audit_erasure(
+        self,
+        principal: Principal,
+        resource: Resource<'_>,
+        counts: ErasureCounts,
+    ) -> Result<(), ServiceError> {
+        let access = AccessRequest::new(Action::Erase, resource).within(self.context.account());
+        let access = access.read_by(Account::DEFAULT);
+        let note = CatalogCommand::NoteErasure(Box::new(ErasureNote {
+            actor: self.actor(principal),
+            action: access.action_text(),
+            resource: access.resource_text(),
+            counts,
+        }));
+
         let proposal = Proposal::bare(Command::from(note));
         self.context
             .log()

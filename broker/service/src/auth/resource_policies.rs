@@ -8,6 +8,7 @@ use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Catalog, Feature, Refusal};
 
 use crate::auth::access::Action;
+use crate::base::feature::check_erase_format;
 use crate::base::lookup;
 use crate::{Auth, Precondition, Principal, Put, ServiceError};
 
@@ -46,6 +47,10 @@ impl Auth<'_> {
     /// # Errors
     /// `upgrade_first`.
     pub fn check_policy_format(self, config: &ResourcePolicyConfig) -> Result<(), ServiceError> {
+        if config.names_erase() {
+            check_erase_format(&self.context.full_catalog())?;
+        }
+
         let format = self.context.format();
         if format.has(Feature::PolicyConditions) || !config.has_conditions() {
             return Ok(());

@@ -16,6 +16,7 @@ use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Account, Name, Refusal, Timestamp, base::digest, problem};
 
 use crate::auth::access::{Action, OwnerConsent, PrincipalId, Resource, enabled, may_user, token};
+use crate::base::feature::check_erase_format;
 use crate::base::lookup;
 use crate::{Auth, Identity, Principal, ServiceError, Subject};
 
@@ -140,6 +141,9 @@ impl Auth<'_> {
         if let Some(restriction) = &config.restriction {
             ServiceError::check(problem::below("/restriction", restriction.problems()))?;
             ServiceError::check(problem::below("/restriction", restriction.void_denies()))?;
+            if restriction.names_erase() {
+                check_erase_format(&self.context.full_catalog())?;
+            }
         }
 
         let secret = match config.access {

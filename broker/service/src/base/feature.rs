@@ -19,3 +19,8 @@ pub(crate) fn check_feature(
     );
     Err(ServiceError::problem("", "upgrade_first", detail))
 }
+
+/// Refuses a policy that names the action `erase`, as long as an older node could not read it.
+pub(crate) fn check_erase_format(catalog: &Catalog) -> Result<(), ServiceError> {
+    check_feature(catalog, Feature::Erasure, "a policy that names `erase`")
+}

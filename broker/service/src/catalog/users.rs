@@ -6,6 +6,7 @@ use millrace_model::catalog::{Policy, Team, User};
 use millrace_model::{Catalog, Feature, Name, Refusal};
 
 use crate::ServiceError;
+use crate::base::feature::check_erase_format;
 use crate::base::feature::check_feature;
 use crate::catalog::resource::{AuthorizedPut, NamedResource};
 
@@ -44,6 +45,9 @@ impl NamedResource for Policy {
         // An older node could not read the policy.
         if config.names_kind(Kind::Lookup) {
             check_feature(catalog, Feature::Lookups, "a policy on lookups")?;
+        }
+        if config.names_erase() {
+            check_erase_format(catalog)?;
         }
 
         let stored = catalog.policies.get(change.name);

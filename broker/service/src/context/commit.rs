@@ -146,6 +146,8 @@ query_results! {
     Decisions => Option<Vec<Decisions>>,
     Delays => Vec<(u64, Option<u64>)>,
     Events => RetainedEvents,
+    EventStates => Vec<millrace_model::log::query::EventState>,
+    Held => millrace_model::log::query::HeldPage,
     Exits => millrace_model::messaging::exit::ExitPage,
     Rewindable => millrace_model::log::outcome::Rewound,
     Handover => millrace_model::messaging::partition::Handover,

@@ -2,10 +2,12 @@
 
 use millrace_model::catalog::Queue;
 use millrace_model::jobs::redrive::{RedriveCursor, RedriveProgress};
-use millrace_model::log::command::{Purge, Redrive, RedriveStep};
-use millrace_model::{Catalog, Feature, Name, Refusal, limit};
+use millrace_model::log::command::{EraseMessages, Purge, Redrive, RedriveStep};
+use millrace_model::log::query::{HeldPage, MessageHolder};
+use millrace_model::{Catalog, Feature, Name, Query, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::context::idempotency::{Execution, numbers};
 use crate::{IdempotencyKey, Messaging, Principal, ServiceError};
@@ -174,6 +176,49 @@ impl Messaging<'_> {
                 sequence: Some(sequence),
             };
             self.context.commit_bare(queue.group, purge).await
+        });
+        match purged.await? {
+            0 => Err(Refusal::MessageNotFound(sequence).into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Deletes one acked message that its queue keeps for a rewind.
+    ///
+    /// # Errors
+    /// As [`Self::cancel`], and `upgrade_first`.
+    pub async fn purge_rewindable(
+        self,
+        principal: Principal,
+        queue: &str,
+        sequence: u64,
+    ) -> Result<(), ServiceError> {
+        self.auth()
+            .authorize_audited(principal, Action::Purge, Resource::Queue(queue))
+            .await?;
+        let catalog = self.context.fresh().await?;
+        check_feature(&catalog, Feature::Erasure, "deleting a rewindable message")?;
+
+        let purged = self.context.locate(queue, |_, queue| async move {
+            let queue = queue.partition_with(sequence);
+            let holder = MessageHolder::Rewindable(queue.id);
+            let query = Query::Held {
+                holder,
+                from: sequence,
+                limit: 1,
+            };
+            let page: HeldPage = match self.context.read(queue.group, query).await? {
+                Ok(page) => page,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+
+            let found = page
+                .messages
+                .iter()
+                .filter(|message| message.sequence == sequence);
+            let messages = found.map(|message| (sequence, message.payload)).collect();
+            let erase = EraseMessages { holder, messages };
+            self.context.commit_bare(queue.group, erase).await
         });
         match purged.await? {
             0 => Err(Refusal::MessageNotFound(sequence).into()),

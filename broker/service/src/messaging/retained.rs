@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::jobs::cursor::Start;
 use millrace_model::log::query::{EventsWanted, RetainedEventRef, RetainedEvents};
-use millrace_model::{Feature, GroupId, Query, Refusal, Timestamp, Unavailable};
+use millrace_model::{Feature, GroupId, Query, Refusal, Timestamp, Unavailable, limit};
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -13,7 +14,7 @@ use crate::auth::access::{Action, Resource};
 use crate::base::backoff::wait;
 use crate::base::lookup;
 use crate::context::locate::MOVE_MAX;
-use crate::limits::memory::{ReservedPage, truncate_to_response_limit};
+use crate::limits::memory::{ReservedPage, response_bytes, truncate_to_response_limit};
 use crate::{Messaging, Principal, ServiceError};
 
 /// The maximum number of attempts to read events that the topic is dropping meanwhile.
@@ -220,7 +221,7 @@ impl Messaging<'_> {
             Err(ServiceError::Unavailable(Unavailable::Fault(_))) => {
                 self.read_retained(topic, wanted, count).await
             }
-            listed => listed,
+            listed => listed.map(without_erased),
         }
     }
 
@@ -241,7 +242,15 @@ impl Messaging<'_> {
             return Ok(page);
         }
 
+        let catalog = self.context.fresh_for_topic(name).await?;
+        let topic = &lookup::topic(&catalog, name)?.topic;
+        let position = self.retained_page(topic, EventsWanted::From(sequence), 1);
+        let position = position.await?.events.pop();
+
         let detail = match first {
+            _ if position.is_some_and(|event| event.sequence == sequence) => {
+                format!("event {sequence} of topic {name} was erased")
+            }
             Some(first) => format!("the oldest event that topic {name} retains is {first}"),
             None => format!("topic {name} retains no event at or after {sequence}"),
         };
@@ -271,7 +280,38 @@ impl Messaging<'_> {
     }
 
     /// Reads up to `limit` retained events with their payloads, as many as fit into one response.
+    /// Skips erased events, so that only the last page, or that of a search for an id, is empty.
     pub(crate) async fn read_retained(
+        self,
+        topic: &Topic,
+        mut wanted: EventsWanted,
+        limit: u32,
+    ) -> Result<ReservedPage<RetainedEventRef>, ServiceError> {
+        loop {
+            let page = without_erased(self.read_with_erased(topic, wanted, limit).await?);
+            let is_search = matches!(wanted, EventsWanted::WithId { .. });
+            match page.next {
+                Some(last) if page.items.is_empty() && !is_search => {
+                    wanted = EventsWanted::From(self.skip_erased(topic, last + 1).await?);
+                }
+                _ => return Ok(page),
+            }
+        }
+    }
+
+    /// Returns the first sequence from `from` on that is not erased, or the end of a page.
+    async fn skip_erased(self, topic: &Topic, from: u64) -> Result<u64, ServiceError> {
+        let wanted = EventsWanted::From(from);
+        let page = self.retained_page(topic, wanted, limit::PAGE_ITEMS_MAX);
+        let events = page.await?.events;
+
+        let end = events.last().map_or(from, |last| last.sequence + 1);
+        let intact = events.iter().find(|event| !event.is_erased());
+        Ok(intact.map_or(end, |event| event.sequence))
+    }
+
+    /// As [`Self::read_retained`], but without gaps: an erased event has an empty payload.
+    pub(crate) async fn read_with_erased(
         self,
         topic: &Topic,
         wanted: EventsWanted,
@@ -309,8 +349,40 @@ impl Messaging<'_> {
                 next.and(last)
             }
         };
-        let listed = self.listed(group, events, |event| event.payload, next);
-        listed.await
+
+        let bytes = response_bytes(events.iter().map(|event| event.payload));
+        let charge = self.context.charge(bytes).await?;
+        let texts = self.retained_texts(group, &events).await?;
+        Ok(ReservedPage {
+            items: events.into_iter().zip(texts).collect(),
+            next,
+            bytes,
+            charge,
+        })
+    }
+
+    /// Reads the payload of each event. That of an erased one is empty.
+    pub(crate) async fn retained_texts(
+        self,
+        group: GroupId,
+        events: &[RetainedEventRef],
+    ) -> Result<Vec<Bytes>, ServiceError> {
+        let intact = events.iter().filter(|event| !event.is_erased());
+        let places = intact.map(|event| event.payload).collect();
+        let mut stored = self
+            .context
+            .log()
+            .payloads(group, places)
+            .await?
+            .into_iter();
+
+        let texts = events.iter().map(|event| {
+            if event.is_erased() {
+                return Bytes::new();
+            }
+            stored.next().unwrap_or_default()
+        });
+        Ok(texts.collect())
     }
 
     /// Returns the range from the event that `from` selects to the last event of the topic.
@@ -330,6 +402,11 @@ impl Messaging<'_> {
             last: page.last,
         })
     }
+}
+
+fn without_erased(mut page: ReservedPage<RetainedEventRef>) -> ReservedPage<RetainedEventRef> {
+    page.items.retain(|(event, _)| !event.is_erased());
+    page
 }
 
 fn has_id(stored: &[u8], id: &str) -> bool {

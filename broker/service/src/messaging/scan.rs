@@ -25,10 +25,10 @@ use crate::limits::memory::truncate_to_response_limit;
 pub(crate) const SCAN_TIME: Duration = Duration::from_millis(500);
 
 /// The group applies no commands while it reads a page of a queue, so pages are small.
-const PAGE_ENTRIES: u32 = 256;
+pub(super) const PAGE_ENTRIES: u32 = 256;
 
 /// How often a page is read again if its messages were deleted meanwhile.
-const RETRIES_MAX: u32 = 3;
+pub(super) const RETRIES_MAX: u32 = 3;
 
 /// Where a scan continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

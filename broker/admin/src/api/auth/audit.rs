@@ -6,7 +6,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
 use millrace_gateway::http::query::{LIMIT, Param};
 use millrace_gateway::http::rfc3339;
-use millrace_model::auth::audit::{ChainedRecord, RedoCounts};
+use millrace_model::auth::audit::{ChainedRecord, ErasureCounts, RedoCounts};
 use millrace_model::{Name, Revision};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -58,6 +58,10 @@ pub(crate) struct RecordView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     redo: Option<&'a RedoCounts>,
+    /// What a step of an erasure has deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    erasure: Option<&'a ErasureCounts>,
 }
 
 impl<'a> From<&'a ChainedRecord> for RecordView<'a> {
@@ -76,6 +80,7 @@ impl<'a> From<&'a ChainedRecord> for RecordView<'a> {
             version: record.revision,
             hash: hash.to_string(),
             redo: record.redo.as_ref(),
+            erasure: record.erasure.as_ref(),
         }
     }
 }

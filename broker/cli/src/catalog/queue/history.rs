@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::input::values::time;
 use crate::output::{self, Output};
 
-const OUTCOMES: [&str; 9] = [
+const OUTCOMES: [&str; 10] = [
     "acknowledged",
     "rejected",
     "expired",
@@ -19,6 +19,7 @@ const OUTCOMES: [&str; 9] = [
     "purged",
     "deleted",
     "retracted",
+    "erased",
 ];
 
 /// The columns that are shown if any exit has them, each with the field that says so.

@@ -78,3 +78,12 @@ pub(crate) async fn cancel(call: Call) -> Result<Response, Failure> {
         .await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }
+
+/// Deletes one acknowledged message that its queue keeps for a rewind.
+pub(crate) async fn purge_rewindable(call: Call) -> Result<Response, Failure> {
+    let sequence = call.sequence()?;
+    call.messaging()
+        .purge_rewindable(call.principal, call.param("queue"), sequence)
+        .await?;
+    Ok(json::empty(StatusCode::NO_CONTENT))
+}

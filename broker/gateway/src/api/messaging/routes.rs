@@ -55,6 +55,7 @@ pub fn messaging_routes() -> Vec<Route> {
         get("/v1/queues/{queue}/messages", "peek", peek::peek).query(peek::PARAMS).returns::<Page<peek::PeekedMessage<'_>>>(200).errors(READ_ERRORS),
         post("/v1/queues/{queue}/messages", "send", send::send).query(&[ORDERED, SPLIT, SUMMARY]).takes_events().returns::<PublishAnswer<'_>>(200).errors(WRITE_ERRORS),
         delete("/v1/queues/{queue}/messages/{sequence}", "delete_message", maintenance::cancel).returns_nothing(204).errors(CANCEL_ERRORS),
+        delete("/v1/queues/{queue}/rewindable/{sequence}", "delete_rewindable", maintenance::purge_rewindable).returns_nothing(204).errors(CANCEL_ERRORS),
         post("/v1/queues/{queue}/receive", "receive", receive::receive).always_admitted().takes::<receive::ReceiveBody<'_>>(false).returns::<receive::ReceiveAnswer>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/ack", "ack", settle::ack).always_admitted().takes::<settle::AckBody<'_>>(true).returns::<settle::AckAnswer<'_>>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/nack", "nack", settle::nack).always_admitted().takes::<settle::NackBody<'_>>(true).returns::<settle::NackAnswer<'_>>(200).errors(WRITE_ERRORS),

@@ -33,10 +33,11 @@ impl Requirement {
         match action {
             A::Peek => Some(Self::PeekTopic),
             A::Send | A::Receive | A::Redrive | A::Purge | A::PutPolicy => Some(Self::BrokerOnly),
-            // The machine refuses a put or a deletion, settling needs a receipt from a receive, and
-            // the actions after `Extend` do not target a queue.
+            // The machine refuses a put or a deletion, an erasure only reports a buffer, settling
+            // needs a receipt from a receive, and the actions after `Extend` do not target a queue.
             A::List
             | A::Get
+            | A::Erase
             | A::Put
             | A::Delete
             | A::Ack
@@ -60,7 +61,7 @@ impl Requirement {
     fn for_subscription(action: Action) -> Option<Self> {
         use Action as A;
         match action {
-            A::List | A::Get => None,
+            A::List | A::Get | A::Erase => None,
             A::Peek => Some(Self::PeekTopic),
             // A skip, a redo, a discard or a new state changes which events the target gets.
             A::Put

@@ -151,7 +151,7 @@ impl Jobs<'_> {
         let wanted = EventsWanted::From(cursor.next);
         let mut read = self
             .messaging()
-            .read_retained(&route.topic, wanted, max)
+            .read_with_erased(&route.topic, wanted, max)
             .await?;
 
         let inputs = StepInputs::new(resolved, &cursor);

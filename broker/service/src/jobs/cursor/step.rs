@@ -111,10 +111,15 @@ impl Jobs<'_> {
                 break;
             }
 
+            let (last, _) = &slice[slice.len() - 1];
+            if first.is_erased() {
+                step.upto = last.sequence;
+                continue;
+            }
+
             // Events on a side that lacks the subscription are done without a plan.
             let Some(inputs) = inputs.for_event(first.sequence) else {
                 Box::pin(self.shadow_added(inputs, slice)).await?;
-                let (last, _) = &slice[slice.len() - 1];
                 step.upto = last.sequence;
                 continue;
             };
@@ -268,6 +273,7 @@ fn slices<'e>(
 
     let runs = events.chunk_by(|(one, _), (next, _)| {
         !has_copy
+            && one.is_erased() == next.is_erased()
             && (!depends_on_time || one.accepted_at == next.accepted_at)
             && repeats.contains(&one.sequence) == repeats.contains(&next.sequence)
             && inputs.is_same_side(one.sequence, next.sequence)

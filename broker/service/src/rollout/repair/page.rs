@@ -145,11 +145,15 @@ impl<'r> TopicRedo<'r> {
             .last()
             .map_or(unread.end, |record| record.event.sequence + 1);
         records.retain(|record| record.event.sequence >= self.first || was_continued(record));
+        let erased = records.extract_if(.., |record| record.event.is_erased());
+        let erased = Vec::from_iter(erased.map(|record| record.event.sequence));
         let mut examined = self.examine_all(records, &mut end).await?;
         self.forget_discarded(&mut examined).await?;
 
         let stop = writer.correct(examined, pass, step).await;
         end = stop.as_ref().map_or(end, |(sequence, _)| *sequence);
+        let passed = erased.partition_point(|sequence| *sequence < end);
+        step.unknown.add(UnknownReason::Erased, passed as u64);
         step.processed += end - unread.start;
         unread.start = end;
         Ok(stop.map(|(_, why)| why))

@@ -176,7 +176,7 @@ impl Rollout<'_> {
             let wanted = EventsWanted::From(first);
             let mut page = self
                 .messaging()
-                .read_retained(&run.route.topic, wanted, size)
+                .read_with_erased(&run.route.topic, wanted, size)
                 .await?;
             let is_cut = page
                 .items
@@ -192,6 +192,7 @@ impl Rollout<'_> {
                 break;
             }
 
+            page.items.retain(|(event, _)| !event.is_erased());
             for stored in page.items.drain(..).rev() {
                 preview.examined += 1;
                 match preview_event(run, versions, stored).await? {

@@ -259,7 +259,7 @@ impl Rollout<'_> {
         let wanted = EventsWanted::From(next);
         let mut page = self
             .messaging()
-            .read_retained(&run.route.topic, wanted, max)
+            .read_with_erased(&run.route.topic, wanted, max)
             .await?;
         page.items.retain(|(event, _)| event.sequence <= last);
 
@@ -272,6 +272,8 @@ impl Rollout<'_> {
 
         page.items
             .retain(|(event, _)| run.wanted.takes(event.sequence));
+        let erased = page.items.extract_if(.., |(event, _)| event.is_erased());
+        let erased = Vec::from_iter(erased.map(|(event, _)| event.sequence));
         if run.present.subscription.is_none() && !run.versions[0].stages.is_empty() {
             report
                 .unknown
@@ -288,6 +290,12 @@ impl Rollout<'_> {
         progress
             .size
             .record((progress.next - next) as usize, began.elapsed());
+
+        let passed = erased.partition_point(|sequence| *sequence < progress.next);
+        progress
+            .report
+            .unknown
+            .add(UnknownReason::Erased, passed as u64);
 
         // The search reads messages within the same budget.
         drop(page);

@@ -56,6 +56,8 @@ pub(super) struct Sample {
     pub(super) missed: u64,
     /// The events that were left out because no filter lets them reach the change.
     pub(super) filtered: u64,
+    /// The erased events in the windows that were read.
+    pub(super) erased: u64,
 }
 
 impl Sample {
@@ -83,6 +85,7 @@ impl Sample {
             taken: 0,
             missed: 0,
             filtered: 0,
+            erased: 0,
         }
     }
 
@@ -119,7 +122,9 @@ impl Sample {
     ) -> Result<(), ServiceError> {
         let count = (self.unread.end - self.unread.start).min(limit::PAGE_ITEMS_MAX.into());
         let wanted = EventsWanted::From(self.unread.start);
-        let mut page = messaging.read_retained(topic, wanted, count as u32).await?;
+        let mut page = messaging
+            .read_with_erased(topic, wanted, count as u32)
+            .await?;
         page.items
             .retain(|(kept, _)| self.unread.contains(&kept.sequence));
         self.unread.start = page
@@ -128,6 +133,11 @@ impl Sample {
             .map_or(self.unread.end, |(kept, _)| kept.sequence + 1);
 
         for (kept, stored) in page.items {
+            if kept.is_erased() {
+                self.erased += 1;
+                continue;
+            }
+
             let is_rare = self.is_full();
             if let Ok(event) = Event::from_stored(stored.clone())
                 && self.takes(&event, is_rare)

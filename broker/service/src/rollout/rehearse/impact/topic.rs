@@ -161,7 +161,10 @@ impl TopicRun {
         let examined = self.compared + self.sample.filtered;
         tally.add_examined(&self.topic.name, examined, self.unchecked);
 
-        let left = self.retained.saturating_sub(examined);
+        let erased = self.sample.erased;
+        tally.impact.unknown.add(UnknownReason::Erased, erased);
+
+        let left = self.retained.saturating_sub(examined + erased);
         if self.is_done && !self.is_out_of_memory {
             tally.impact.unknown.add(UnknownReason::NotSampled, left);
         } else {

@@ -124,6 +124,7 @@ impl Writer<'_> {
         let mut events = Vec::new();
         for stored in self.records(first).await? {
             if let Some(fresh) = remote.marked.remove(&stored.event.sequence)
+                && !stored.event.is_erased()
                 && let Some(entries) = record::read(&stored.decisions)
             {
                 events.push((stored, entries, fresh));

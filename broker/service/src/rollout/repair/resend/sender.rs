@@ -37,10 +37,19 @@ use crate::{Rollout, ServiceError};
 /// A candidate with its stored event.
 struct Draft<'c> {
     candidate: &'c Candidate,
-    stored: Input,
+    /// `None` if the event is erased. It then has no places.
+    stored: Option<Input>,
     /// The selected messages that no longer exist.
     places: Vec<Place>,
     tally: Tally,
+}
+
+impl Draft<'_> {
+    fn stored(&self) -> &Input {
+        self.stored
+            .as_ref()
+            .expect("an event with places is not erased")
+    }
 }
 
 pub(super) struct Sender<'r> {
@@ -133,15 +142,26 @@ impl<'r> Sender<'r> {
         mut candidates: Vec<&'c Candidate>,
     ) -> Result<Vec<Draft<'c>>, ServiceError> {
         truncate_to_response_limit(&mut candidates, |candidate| candidate.record.event.payload);
-        let payloads = candidates.iter();
-        let payloads = payloads.map(|candidate| candidate.record.event.payload);
-        let log = self.writer.rollout.context.log();
-        let texts = log.payloads(self.writer.topic.group, payloads.collect());
+        let events = Vec::from_iter(candidates.iter().map(|candidate| candidate.record.event));
+        let messaging = self.writer.rollout.messaging();
+        let texts = messaging.retained_texts(self.writer.topic.group, &events);
 
         let mut drafts = Vec::new();
         for (candidate, text) in candidates.into_iter().zip(texts.await?) {
             let mut places = Vec::new();
             let mut tally = Tally::default();
+            if candidate.record.event.is_erased() {
+                tally.leave(UnknownReason::Erased);
+                let stored = None;
+                drafts.push(Draft {
+                    candidate,
+                    stored,
+                    places,
+                    tally,
+                });
+                continue;
+            }
+
             let undecided_before = self.matcher.undecided;
             if self.matcher.matches(&text) {
                 places = tally.select(&candidate.choice);
@@ -153,7 +173,7 @@ impl<'r> Sender<'r> {
                 .map_err(|_| ServiceError::bug("a stored event cannot be read"))?;
             drafts.push(Draft {
                 candidate,
-                stored: Input::new(event),
+                stored: Some(Input::new(event)),
                 places,
                 tally,
             });
@@ -186,7 +206,7 @@ impl<'r> Sender<'r> {
         let history = &self.run.scope.history;
         let failed = planned.failed.iter().filter_map(|id| history.index_of(*id));
         let stopped = Vec::from_iter(failed.chain(self.today.paused.iter().copied()));
-        let recorded = (&draft.candidate.entries[..], &draft.stored);
+        let recorded = (&draft.candidate.entries[..], draft.stored());
         let mut replacements = pairing::pair(history, recorded, planned, self.run.queue.id);
 
         let event = draft.candidate.record.event;
@@ -206,7 +226,7 @@ impl<'r> Sender<'r> {
         let mut likenesses = replacements.iter().map(|each| each.likeness);
         if likenesses.all(|likeness| likeness != Likeness::Unknown) {
             for replacement in &mut replacements {
-                replacement.keep_id(history, (&draft.candidate.entries, &draft.stored))?;
+                replacement.keep_id(history, (&draft.candidate.entries, draft.stored()))?;
             }
         }
         Ok(replacements)
@@ -216,11 +236,11 @@ impl<'r> Sender<'r> {
     async fn route(&mut self, draft: &Draft<'_>) -> Result<Result<Planned, Left>, ServiceError> {
         let record = &draft.candidate.record;
         let published = Published {
-            event: &draft.stored.event,
+            event: &draft.stored().event,
             acceptance: record.acceptance,
             at: record.event.accepted_at,
         };
-        let readmitted = self.admissions.readmit(published, &draft.stored).await?;
+        let readmitted = self.admissions.readmit(published, draft.stored()).await?;
         if readmitted.is_undecided {
             return Ok(Err(Left::Unknown(UnknownReason::OtherAdmission)));
         }
@@ -230,7 +250,7 @@ impl<'r> Sender<'r> {
 
         let input = match &readmitted.altered {
             Some(altered) => (altered, false),
-            None => (&draft.stored, true),
+            None => (draft.stored(), true),
         };
         self.today.plan(input, published.at, |_| false).await
     }

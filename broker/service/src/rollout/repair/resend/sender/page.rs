@@ -285,7 +285,7 @@ impl<'r> Page<'r> {
             return Ok(wanted.body.clone());
         }
 
-        let mut event = wanted.event(&draft.stored.event)?;
+        let mut event = wanted.event(&draft.stored().event)?;
         let name = self.run.scope.history.timelines[subscription].name.short();
         event.id = format!("{}#{}/resend-{}", event.id, name.path(), self.run.id);
         event.text = None;

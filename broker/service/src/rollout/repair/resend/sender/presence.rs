@@ -21,7 +21,7 @@ impl Sender<'_> {
             let entries = &draft.candidate.entries;
             let places = draft.places.iter();
             let messages = places.map(|(entry, index)| entries[*entry].messages[*index]);
-            sought.add_recorded(&draft.candidate.record, &draft.stored.event, messages);
+            sought.add_recorded(&draft.candidate.record, &draft.stored().event, messages);
         }
         if sought.all.is_empty() {
             return Ok(());

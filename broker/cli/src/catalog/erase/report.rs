@@ -1,0 +1,365 @@
+//! Sums the steps of an erasure, and says what it has erased and what stays.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::client::Hints;
+use crate::output::{self, Output};
+
+/// The most sequences in one printed command, which is also the most that it accepts.
+const SEQUENCES_MAX: usize = 1_000;
+
+/// The most commands that are printed for one place.
+const COMMANDS_MAX: usize = 20;
+
+const UNREACHABLE: &str = "Consumers, push endpoints and earlier backups keep their copies. The \
+                           bytes stay in the broker's files until `millrace cluster scrub`.";
+
+#[derive(Deserialize)]
+pub(super) struct Step {
+    erased: Vec<Counts>,
+    left: Vec<Leftover>,
+    broad_topics: Vec<String>,
+    links: Vec<String>,
+    pub(super) scanned: u64,
+    pub(super) next: Option<String>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Counts {
+    kind: String,
+    name: String,
+    matching: u64,
+    derived: u64,
+    unprocessed: u64,
+}
+
+#[derive(Deserialize)]
+struct Leftover {
+    #[serde(flatten)]
+    cause: Cause,
+    sequence: Option<u64>,
+    key: Option<String>,
+}
+
+/// A place, and why something stays there.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+struct Cause {
+    kind: String,
+    name: Option<String>,
+    reason: String,
+}
+
+#[derive(Default)]
+struct Items {
+    sequences: BTreeSet<u64>,
+    keys: BTreeSet<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Report {
+    is_dry: bool,
+    /// In the order in which the erasure reached the places.
+    erased: Vec<Counts>,
+    left: BTreeMap<Cause, Items>,
+    broad_topics: BTreeSet<String>,
+    links: BTreeSet<String>,
+}
+
+impl Report {
+    pub(super) fn new(is_dry: bool) -> Self {
+        Self {
+            is_dry,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn add(&mut self, step: Step) {
+        for counts in step.erased {
+            let mut rows = self.erased.iter_mut();
+            match rows.find(|row| row.kind == counts.kind && row.name == counts.name) {
+                Some(row) => {
+                    row.matching += counts.matching;
+                    row.derived += counts.derived;
+                    row.unprocessed += counts.unprocessed;
+                }
+                None if counts.matching + counts.derived > 0 => self.erased.push(counts),
+                None => {}
+            }
+        }
+
+        for leftover in step.left {
+            let items = self.left.entry(leftover.cause).or_default();
+            items.sequences.extend(leftover.sequence);
+            items.keys.extend(leftover.key);
+        }
+        self.broad_topics.extend(step.broad_topics);
+        self.links.extend(step.links);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.erased.is_empty()
+    }
+
+    pub(super) fn is_broad(&self) -> bool {
+        !self.broad_topics.is_empty()
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.left.is_empty()
+    }
+
+    pub(super) fn table(&self) -> String {
+        let mut table = output::table();
+        table.set_header(["place", "matching", "derived", "unprocessed"]);
+        for row in &self.erased {
+            let of_messages = |count: u64| match row.kind.as_str() {
+                "topic" => "-".to_owned(),
+                _ => count.to_string(),
+            };
+            table.add_row([
+                format!("{} {}", noun(&row.kind), row.name),
+                row.matching.to_string(),
+                of_messages(row.derived),
+                of_messages(row.unprocessed),
+            ]);
+        }
+        table.to_string()
+    }
+
+    /// Counts the retained events and the messages.
+    fn counts(&self) -> (u64, u64) {
+        let topics = self.erased.iter().filter(|row| row.kind == "topic");
+        let events = topics.map(|row| row.matching).sum();
+        let all: u64 = self
+            .erased
+            .iter()
+            .map(|row| row.matching + row.derived)
+            .sum();
+        (events, all - events)
+    }
+
+    pub(super) fn totals(&self) -> String {
+        let (events, messages) = self.counts();
+        format!(
+            "{} and {}",
+            output::count(events, "event"),
+            output::count(messages, "message")
+        )
+    }
+
+    pub(super) fn question(&self) -> String {
+        let unprocessed: u64 = self.erased.iter().map(|row| row.unprocessed).sum();
+        let loss = match unprocessed {
+            0 => String::new(),
+            count => format!(
+                " {} will never be processed.",
+                output::count(count, "message")
+            ),
+        };
+        format!("Erase {}?{loss} This cannot be undone.", self.totals())
+    }
+
+    pub(super) fn broad_warning(&self) -> String {
+        let topics = Vec::from_iter(self.broad_topics.iter().cloned()).join(", ");
+        format!("The selection matches more than a tenth of the events in: {topics}.")
+    }
+
+    pub(super) fn print(&self, out: Output, hints: &Hints) -> Result<()> {
+        if out.is_json() {
+            return output::write_json(&self.to_json(hints));
+        }
+
+        let mut lines = Vec::new();
+        if self.is_empty() {
+            lines.push(
+                "nothing matches, and no message of an erased event is there to delete".to_owned(),
+            );
+        } else {
+            let verb = if self.is_dry { "would erase" } else { "erased" };
+            lines.extend([self.table(), format!("{verb} {}", self.totals())]);
+        }
+        if self.is_dry && self.is_broad() {
+            lines.push(format!(
+                "{} That needs --allow-broad.",
+                self.broad_warning()
+            ));
+        }
+
+        if !self.is_complete() {
+            lines.push(
+                if self.is_dry {
+                    "would be left:"
+                } else {
+                    "left:"
+                }
+                .to_owned(),
+            );
+        }
+        for (cause, items) in &self.left {
+            lines.push(format!("  {}", output::one_line(&cause.describe(items))));
+            let commands = cause.commands(items, hints);
+            let shown = commands.iter().take(COMMANDS_MAX);
+            lines.extend(shown.map(|command| format!("    {}", output::one_line(command))));
+            if commands.len() > COMMANDS_MAX {
+                lines.push("    `--output json` has the other commands".to_owned());
+            }
+        }
+
+        for link in &self.links {
+            lines.push(format!(
+                "Link {link} was given these events: erase them at its target too."
+            ));
+        }
+        if !self.is_empty() {
+            lines.push(UNREACHABLE.to_owned());
+        }
+        out.done(&lines.join("\n"), &Value::Null)
+    }
+
+    fn to_json(&self, hints: &Hints) -> Value {
+        let left = self.left.iter().map(|(cause, items)| {
+            json!({
+                "kind": cause.kind,
+                "name": cause.name,
+                "reason": cause.reason,
+                "detail": cause.describe(items),
+                "sequences": items.sequences,
+                "keys": items.keys,
+                "commands": cause.commands(items, hints),
+            })
+        });
+
+        let (events, messages) = self.counts();
+        json!({
+            "dry_run": self.is_dry,
+            "complete": self.is_complete(),
+            "events": events,
+            "messages": messages,
+            "erased": self.erased,
+            "left": Vec::from_iter(left),
+            "broad_topics": self.broad_topics,
+            "links": self.links,
+        })
+    }
+}
+
+fn noun(kind: &str) -> &str {
+    match kind {
+        "parked" => "parked events of",
+        "state" => "state of",
+        "timer" => "timers of",
+        other => other,
+    }
+}
+
+impl Cause {
+    fn describe(&self, items: &Items) -> String {
+        let name = self
+            .name
+            .as_deref()
+            .unwrap_or("(a name that you may not see)");
+        let count = (items.sequences.len() + items.keys.len()) as u64;
+        let counted = match self.kind.as_str() {
+            _ if count == 0 => String::new(),
+            "topic" | "parked" => format!(", {}", output::count(count, "event")),
+            "state" => format!(", {}", output::count(count, "key")),
+            "timer" => format!(", {}", output::count(count, "timer")),
+            _ => format!(", {}", output::count(count, "message")),
+        };
+        format!(
+            "{} {name}{counted}: {}",
+            noun(&self.kind),
+            self.explanation()
+        )
+    }
+
+    fn explanation(&self) -> &str {
+        match (self.reason.as_str(), self.kind.as_str()) {
+            ("mention", "lookup") => {
+                "has the text. If a rule uses this version, first apply one without it"
+            }
+            ("mention", "state" | "timer") => {
+                "has the text, perhaps with other people's data. An open window delivers it when \
+                 it ends: erase again then, or delete it now"
+            }
+            ("mention", _) => "has the text but is not selected, and may be about other people too",
+            ("source", _) => {
+                "is not selected, but a selected message was made from it, and a redo, resend or \
+                 replay would make it again"
+            }
+            ("undecided", _) => "the filter exceeded its work limit, so it is not known to match",
+            ("forbidden", _) => "made from an erased event, but you may not erase there",
+            ("not_searched", _) => {
+                "not searched, since you lack the rights; name your own places with --topic or \
+                 --queue, or ask an administrator"
+            }
+            ("other_account", _) => "made from an erased event; only its own account can erase it",
+            ("link_buffer", _) => {
+                "waits for a link; erase again when it has been transferred, and at the target"
+            }
+            ("transaction", _) => "in an open transaction; erase again when that has ended",
+            ("untraced", _) => {
+                "may have edited copies from before format 7, which do not name their event; erase \
+                 again when its older messages are gone"
+            }
+            ("unsettled", _) => {
+                "messages were redriven or rewound during each search; erase again when that has \
+                 ended"
+            }
+            (other, _) => other,
+        }
+    }
+
+    /// Returns the commands that remove the items, for someone with the rights.
+    fn commands(&self, items: &Items, hints: &Hints) -> Vec<String> {
+        let Some(name) = self.name.as_deref() else {
+            return Vec::new();
+        };
+        if ![
+            "mention",
+            "source",
+            "undecided",
+            "forbidden",
+            "other_account",
+        ]
+        .contains(&self.reason.as_str())
+        {
+            return Vec::new();
+        }
+
+        let for_keys = |command| {
+            let keys = items.keys.iter();
+            keys.map(|key| hints.command(command, &[name, key]))
+                .collect()
+        };
+        match self.kind.as_str() {
+            "state" => for_keys("plugin state delete"),
+            "timer" => for_keys("plugin state cancel-timer"),
+            "lookup" => vec![hints.command("lookup delete", &[name])],
+            "parked" => {
+                let sequences = items.sequences.iter().map(u64::to_string);
+                let operands = Vec::from_iter([name.to_owned()].into_iter().chain(sequences));
+                vec![hints.command_with("parked discard", &operands)]
+            }
+            kind => erase_commands(kind, name, &items.sequences, hints),
+        }
+    }
+}
+
+fn erase_commands(kind: &str, name: &str, sequences: &BTreeSet<u64>, hints: &Hints) -> Vec<String> {
+    let place = match name.split_once(':') {
+        Some((account, name)) => format!("--account {account} --{kind} {name}"),
+        None => format!("--{kind} {name}"),
+    };
+
+    let sequences = Vec::from_iter(sequences.iter().map(u64::to_string));
+    let lists = sequences.chunks(SEQUENCES_MAX).map(|chunk| chunk.join(","));
+    let commands = lists.map(|list| format!("erase {place} --sequence {list}"));
+    commands
+        .map(|command| hints.command(&command, &[]))
+        .collect()
+}
