@@ -65,6 +65,14 @@
                 </td>
                 <td class="wide muted number">{record.from ?? ''}</td>
               </tr>
+              {#if record.erasure}
+                <tr class="redo small">
+                  <td colspan="5">
+                    <b>{historyText().steps.erased}: {whole(record.erasure.count)}</b>
+                    {record.erasure.reference ?? ''}
+                  </td>
+                </tr>
+              {/if}
               {#if record.redo}
                 {@const { change, queues } = record.redo}
                 {@const { redone, columns } = redoText()}

@@ -26,6 +26,7 @@
     'purged',
     'deleted',
     'retracted',
+    'erased',
   ]
 
   const text = $derived(historyText().exits)

@@ -70,6 +70,7 @@ export const history = {
     purged: 'Purged',
     deleted: 'Deleted',
     retracted: 'Retracted by a redo',
+    erased: 'Erased',
     ready: 'Waiting',
     delayed: 'Delayed',
     leased: 'With a consumer',

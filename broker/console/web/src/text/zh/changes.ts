@@ -58,6 +58,7 @@ export const changes: typeof en = {
     reasons: {
       not_sampled: '样本之外的较早事件',
       limit_reached: '因时间或内存耗尽而未比较的事件',
+      erased: '已抹除的事件',
       not_retained: '主题未保留的事件（至多）',
       forbidden: '需要 topic:peek 和 plugin:use 权限的事件',
       hidden: '你无权读取的队列和订阅',

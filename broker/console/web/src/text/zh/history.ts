@@ -64,6 +64,7 @@ export const history: typeof en = {
     purged: '被清空',
     deleted: '已删除',
     retracted: '被重做撤回',
+    erased: '已抹除',
     ready: '等待中',
     delayed: '延迟中',
     leased: '消费者正在处理',
