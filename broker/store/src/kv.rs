@@ -3,8 +3,9 @@
 
 #[cfg(not(simulation))]
 pub(crate) use fjall::{
-    CompressionType, Database, Error, Guard, Keyspace, KeyspaceCreateOptions, KvSeparationOptions,
-    OwnedWriteBatch, PersistMode, Readable, Result, Snapshot, UserValue as Value,
+    CompressionType, Database, Error, Guard, Iter, Keyspace, KeyspaceCreateOptions,
+    KvSeparationOptions, OwnedWriteBatch, PersistMode, Readable, Result, Snapshot,
+    UserValue as Value,
 };
 
 /// Returns the path and the checksum of each of a keyspace's sorted files.
@@ -15,6 +16,13 @@ pub(crate) fn sorted_files(keyspace: &Keyspace) -> Vec<(std::path::PathBuf, u128
     tables
         .map(|table| (table.path.to_path_buf(), table.checksum().into_u128()))
         .collect()
+}
+
+/// Returns the sequence number below which compactions drop replaced and deleted values. An open
+/// snapshot holds it back, and only the rotation of a memtable advances it.
+#[cfg(not(simulation))]
+pub(crate) fn collectable_below(db: &Database) -> u64 {
+    db.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
 }
 
 #[cfg(simulation)]

@@ -52,6 +52,7 @@ mod recovery;
 mod replay;
 mod reservations;
 mod retention;
+mod retirement;
 mod salvage;
 mod scan;
 mod sealed;

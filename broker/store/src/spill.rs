@@ -29,6 +29,8 @@ mod choose;
 mod collect;
 mod payloads;
 mod round;
+mod row_map;
+mod scrub;
 mod spiller;
 
 #[cfg(test)]
@@ -41,6 +43,7 @@ pub(crate) use collect::window;
 pub use payloads::Payloads;
 pub(crate) use payloads::read_payloads;
 pub use round::{GoodCopies, Repair};
+pub use scrub::{Scrub, ScrubProgress};
 pub use spiller::{SpillCounters, Spiller};
 
 use std::time::Duration;

@@ -39,7 +39,7 @@ mod frozen_rows;
 mod group;
 pub(crate) mod handle;
 mod journal;
-mod journal_repair;
+pub(crate) mod journal_repair;
 pub(crate) mod key;
 pub(crate) mod keyspaces;
 mod merge;
@@ -53,6 +53,7 @@ mod recent;
 mod reclaim;
 mod references;
 pub(crate) mod rows;
+mod scrub;
 pub(crate) mod shared;
 #[cfg_attr(simulation, path = "tables/signal_simulated.rs")]
 mod signal;

@@ -203,12 +203,17 @@ impl Log {
     /// # Errors
     /// The disk cannot be queried.
     pub fn shortfall(&self) -> Result<Shortfall, Fault> {
+        self.shortfall_after(0)
+    }
+
+    /// Returns the [`Self::shortfall`] once other files have taken `bytes` more.
+    pub(crate) fn shortfall_after(&self, bytes: u64) -> Result<Shortfall, Fault> {
         let Disk { size, free } = self.disk()?;
         let minimum_bytes = self.reserve_with(FREE_SEGMENTS_MIN);
         let target = (size / 8).min(FREE_BYTES_TARGET_MAX).max(minimum_bytes);
         Ok(Shortfall {
-            to_target: target.saturating_sub(free),
-            to_minimum: minimum_bytes.saturating_sub(free),
+            to_target: (target + bytes).saturating_sub(free),
+            to_minimum: (minimum_bytes + bytes).saturating_sub(free),
         })
     }
 
@@ -222,6 +227,11 @@ impl Log {
     #[must_use]
     pub fn copy_margin_bytes(&self) -> u64 {
         self.reserve_with(FREE_SEGMENTS_MIN + 1)
+    }
+
+    /// Returns the size of a full segment.
+    pub(crate) fn segment_bytes(&self) -> u64 {
+        self.shared.options.segment_bytes.into()
     }
 
     /// Returns the disk reserve plus the size of `segments` segments, in bytes.

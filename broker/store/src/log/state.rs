@@ -10,6 +10,7 @@ use crate::fault::Damage;
 use crate::log::group_state::GroupState;
 use crate::log::op::{Action, Effect, Op};
 use crate::log::pinned::PinnedSegments;
+use crate::log::retirement::Retirement;
 use crate::log::segment::{SegmentFile, Spare};
 use crate::log::tail::Tail;
 use crate::log::{
@@ -62,6 +63,8 @@ pub(crate) struct State {
     pub(crate) unverified: BTreeMap<SegmentId, u32>,
     /// The first damage that was found in each segment.
     pub(crate) damaged: BTreeMap<SegmentId, Damage>,
+    /// The segments that a scrub is getting rid of.
+    pub(crate) retirement: Option<Retirement>,
     /// How far the log is durable.
     pub(crate) synced: LogOffset,
     /// The pins of long-running readers.
@@ -117,6 +120,7 @@ impl State {
         Self {
             synced: last_segment.map_or((0, 0), |(id, live)| (id.0, live.end)),
             damaged: BTreeMap::new(),
+            retirement: None,
             groups,
             segments,
             unverified: BTreeMap::new(),

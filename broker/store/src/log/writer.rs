@@ -445,8 +445,9 @@ impl Writer {
         // A new spare is overwritten in place, so it replaces this file while there is space.
         let is_replaced = is_copy_on_write && !state.allocation_failed;
         let is_damaged = state.damaged.remove(&live.file.id).is_some();
+        let is_reusable = !is_replaced && !is_damaged && !state.is_retired(live.file.id);
 
-        if needs_spare && !is_replaced && !is_damaged && size == self.shared.spare_bytes(&state) {
+        if needs_spare && is_reusable && size == self.shared.spare_bytes(&state) {
             let name = format!("{}.free", live_name(live.file.id));
             let free = self.shared.dir.join(name);
             disk::rename(path, &free).map_err(IoFault::at("recycle", path))?;

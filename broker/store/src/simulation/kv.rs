@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::{Loss, node_of, world};
 
-pub(crate) use maintenance::sorted_files;
+pub(crate) use maintenance::{collectable_below, sorted_files};
 pub(crate) use options::*;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use millrace_model::tables::Row;
 use millrace_model::{Fault, PayloadRef};
 
 use crate::tables::TableSnapshot;
@@ -23,11 +24,22 @@ pub(crate) fn window(
     max: usize,
     is_wanted: impl Fn(PayloadRef) -> bool,
 ) -> Result<BTreeMap<PayloadRef, u64>, Fault> {
+    count_references(snapshot.rows(), references, after, max, is_wanted)
+}
+
+/// As [`window`], for some of the rows.
+pub(crate) fn count_references(
+    rows: impl Iterator<Item = Result<Row, Fault>>,
+    references: ReferencesOf,
+    after: Option<PayloadRef>,
+    max: usize,
+    is_wanted: impl Fn(PayloadRef) -> bool,
+) -> Result<BTreeMap<PayloadRef, u64>, Fault> {
     let mut counts: BTreeMap<PayloadRef, u64> = BTreeMap::new();
     // Payloads from this one on were evicted from `counts`. They must stay out, or their counts
     // would be partial.
     let mut end: Option<PayloadRef> = None;
-    for row in snapshot.rows() {
+    for row in rows {
         let (key, value) = row?;
         references(&key, &value, &mut |location| {
             let is_after = after.is_none_or(|after| after < location);

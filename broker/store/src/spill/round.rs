@@ -3,6 +3,7 @@
 //! counts to the copies. [`crate::spill`] explains why a crash at any step is safe.
 
 mod repair;
+pub(crate) mod scrub;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};

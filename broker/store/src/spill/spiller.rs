@@ -20,12 +20,12 @@ use crate::tables::{SpilledTotals, TableHandle};
 
 /// Moves payloads out of sparse segments, one round at a time.
 pub struct Spiller {
-    log: Arc<Log>,
-    groups: Vec<TableHandle>,
-    references: ReferencesOf,
+    pub(super) log: Arc<Log>,
+    pub(super) groups: Vec<TableHandle>,
+    pub(super) references: ReferencesOf,
     options: SpillOptions,
     estimates: Estimates,
-    counters: Arc<SpillCounters>,
+    pub(super) counters: Arc<SpillCounters>,
     /// The time of each group's last compaction.
     compacted_at: BTreeMap<GroupId, Instant>,
     /// When the last measurement began, and how long it took.
@@ -44,7 +44,7 @@ const COMPACTION_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The deleted bytes that a group's spilled payloads may keep: usually, and if space is short.
 const DELETED_BYTES_MAX: u64 = 32 << 20;
-const DELETED_BYTES_MAX_IF_SHORT: u64 = 8 << 20;
+pub(super) const DELETED_BYTES_MAX_IF_SHORT: u64 = 8 << 20;
 
 /// Counts what has been spilled since the node started.
 #[derive(Debug, Default)]

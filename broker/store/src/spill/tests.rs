@@ -5,6 +5,7 @@
 mod disk;
 mod journals;
 mod random;
+mod scrub;
 mod steps;
 
 use std::collections::BTreeSet;

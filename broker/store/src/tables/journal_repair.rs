@@ -1,4 +1,4 @@
-//! Makes fjall delete a damaged journal while the tables are open.
+//! Makes fjall delete a journal while the tables are open, for a repair or a scrub.
 //!
 //! Only a start reads a journal, so its rows are still intact in fjall's memory. fjall deletes a
 //! journal once it is full and all its rows are in sorted files.
@@ -13,12 +13,13 @@ use crate::tables::{TableHandle, disk_reserve, journal};
 
 const CONTEXT: &str = "replace the journal of the tables";
 
-/// The keyspace whose writes fill the journal. A crash leaves it to the next repair.
+/// The keyspace whose writes fill the journal. A crash leaves it to the next repair or scrub.
 const FILLER: &str = "filler";
 
 /// Eight of these writes fill an empty journal.
 const FILLER_BYTES: usize = 8 << 20;
 const FILLER_WRITES: usize = 8;
+pub(crate) const FILL_BYTES: usize = FILLER_WRITES * FILLER_BYTES;
 
 impl TableHandle {
     /// Gets rid of the journal that [`TableHandle::journal_damage`] names, if any. Blocks.
@@ -32,17 +33,23 @@ impl TableHandle {
             return Ok(());
         };
 
-        // Flush first: a start cuts off damage in the newest journal, but refuses it in another.
-        flush_memtables(&store)?;
-        fill(&store, place.journal)?;
-        flush_memtables(&store)?;
-
-        if journal::path(&store.dir, place.journal).exists() {
-            return Err(Fault::new(CONTEXT, "it is still in use"));
-        }
+        delete_journals(&store, place.journal)?;
         *store.damaged_journal.lock() = None;
         Ok(())
     }
+}
+
+/// Gets rid of the journals up to `last`. The caller must hold `journal_repair`.
+pub(super) fn delete_journals(store: &StoreInner, last: u64) -> Result<(), Fault> {
+    // Flush first: a start cuts off damage in the newest journal, but refuses it in another.
+    flush_memtables(store)?;
+    fill(store, last)?;
+    flush_memtables(store)?;
+
+    if journal::path(&store.dir, last).exists() {
+        return Err(Fault::new(CONTEXT, "it is still in use"));
+    }
+    Ok(())
 }
 
 /// Writes the rows in fjall's memory to sorted files.
@@ -77,19 +84,20 @@ fn flush_memtables(store: &StoreInner) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Makes fjall begin a journal after `damaged`, unless it has one.
-fn fill(store: &StoreInner, damaged: u64) -> Result<(), Fault> {
-    let journals = journal::list(&store.dir).map_err(|error| Fault::new(CONTEXT, error))?;
-    if journals.last() != Some(&damaged) {
-        return Ok(());
+/// Makes fjall begin a journal after `last`, unless it has one.
+fn fill(store: &StoreInner, last: u64) -> Result<(), Fault> {
+    let is_newest = || {
+        let journals = journal::list(&store.dir).map_err(|error| Fault::new(CONTEXT, error))?;
+        Ok::<_, Fault>(journals.last() == Some(&last))
+    };
+    if is_newest()? {
+        require_space(store, FILL_BYTES)?;
     }
-    require_space(store, FILLER_WRITES * FILLER_BYTES)?;
 
     let filler = store.db.keyspace(FILLER, KeyspaceCreateOptions::default);
     let filler = filler.map_err(fault(CONTEXT))?;
-    let next_journal = journal::path(&store.dir, damaged + 1);
     for _ in 0..FILLER_WRITES {
-        if next_journal.exists() {
+        if !is_newest()? {
             break;
         }
         write_filler(store, &filler).map_err(fault(CONTEXT))?;

@@ -3,10 +3,12 @@
 //! Rows of the kinds in [`SEQUENCES`] have consecutive keys, and are packed into *pages*, which
 //! sort after all other rows. The first byte of a key is the row's kind.
 
+use std::ops::Range;
+
 use millrace_model::Fault;
 use millrace_model::tables::{Row, SEQUENCES};
 
-use crate::kv::{Guard, Keyspace, Readable, Snapshot, Value};
+use crate::kv::{Guard, Iter, Keyspace, Readable, Snapshot, Value};
 use crate::tables::fjall_fault::fault;
 use crate::tables::page::{self, PageRows};
 use crate::tables::rows;
@@ -34,11 +36,21 @@ impl Keyspaces {
         from: &'a [u8],
         until: &'a [u8],
     ) -> impl Iterator<Item = Result<Row, Fault>> + use<'a> {
+        self.range_at(None, from, until)
+    }
+
+    /// As [`Keyspaces::range`], in `view` if there is one.
+    pub(crate) fn range_at<'a>(
+        &self,
+        view: Option<&Snapshot>,
+        from: &'a [u8],
+        until: &'a [u8],
+    ) -> impl Iterator<Item = Result<Row, Fault>> + use<'a> {
         let end = until.min(page::FIRST);
         let has_unpaged = from < end && !only_sequences(from, end);
-        let unpaged = has_unpaged.then(|| self.rows.range(from.to_vec()..end.to_vec()));
+        let unpaged = has_unpaged.then(|| self.stored(view, from..end));
         let pages = some_sequences(from, until)
-            .then(|| self.rows.range(page::first(from)..page::end(until)));
+            .then(|| self.stored(view, page::first(from)..page::end(until)));
         let is_in_range = move |row: &Result<Row, Fault>| match row {
             Ok((key, _)) => &key[..] >= from && &key[..] < until,
             Err(_) => true,
@@ -47,6 +59,14 @@ impl Keyspaces {
             .starting_at(from)
             .filter(is_in_range);
         merge_rows(unpaged.into_iter().flatten(), paged)
+    }
+
+    /// Returns fjall's rows in `keys`.
+    fn stored<K: AsRef<[u8]>>(&self, view: Option<&Snapshot>, keys: Range<K>) -> Iter {
+        match view {
+            Some(view) => view.range(&self.rows, keys),
+            None => self.rows.range(keys),
+        }
     }
 
     /// Returns the rows of `view` that have no reserved key, in key order.

@@ -1,7 +1,7 @@
 //! Cleans up after an interrupted *spill*, which copies payloads from the log into the tables. The
 //! copies and their reference counts are *orphans* if the spill did not take effect.
 
-use crate::kv::{Guard, PersistMode};
+use crate::kv::{Guard, Keyspace, PersistMode};
 use millrace_model::{Fault, GroupId, PayloadRef};
 
 use crate::tables::fjall_fault::fault;
@@ -33,7 +33,7 @@ pub(crate) fn sweep(
         Err(_) => true,
     });
     let removed_counts = remove(store, keyspaces, still_in_log, true)?;
-    let removed_payloads = remove_uncounted(store, keyspaces)?;
+    let removed_payloads = remove_uncounted(store, keyspaces, stored(keyspaces))?;
 
     spilled.copying = false;
     let mut batch = store.db.batch().durability(Some(PersistMode::SyncAll));
@@ -46,17 +46,30 @@ pub(crate) fn sweep(
     Ok(())
 }
 
-/// Removes the stored payloads that have no count. Returns their number.
-pub(crate) fn remove_uncounted(store: &StoreInner, keyspaces: &Keyspaces) -> Result<u64, Fault> {
-    let stored_payloads = keyspaces.payloads.iter();
+/// Returns the payloads that are stored when the first of them is read, not when it is called.
+pub(crate) fn stored(keyspaces: &Keyspaces) -> impl Iterator<Item = Result<PayloadRef, Fault>> {
+    std::iter::once(&keyspaces.payloads)
+        .flat_map(Keyspace::iter)
+        .map(payload_key)
+}
+
+/// Removes those of the stored `payloads` that have no count. Returns their number.
+pub(crate) fn remove_uncounted(
+    store: &StoreInner,
+    keyspaces: &Keyspaces,
+    payloads: impl Iterator<Item = Result<PayloadRef, Fault>>,
+) -> Result<u64, Fault> {
     let without_count =
-        stored_payloads.filter_map(|row| uncounted_payload(keyspaces, row).transpose());
+        payloads.filter_map(|payload| uncounted_payload(keyspaces, payload).transpose());
     remove(store, keyspaces, without_count, false)
 }
 
-/// Returns the payload that `row` stores, unless it has a reference count.
-fn uncounted_payload(keyspaces: &Keyspaces, row: Guard) -> Result<Option<PayloadRef>, Fault> {
-    let payload = payload_key(row)?;
+/// Returns `payload`, unless it has a reference count.
+fn uncounted_payload(
+    keyspaces: &Keyspaces,
+    payload: Result<PayloadRef, Fault>,
+) -> Result<Option<PayloadRef>, Fault> {
+    let payload = payload?;
     let key = rows::payload_count_key(payload);
     let lookup = keyspaces.rows.contains_key(key);
     let has_count = lookup.map_err(fault("find orphaned payloads"))?;

@@ -102,7 +102,11 @@ fn deleted_bytes(payloads: &Keyspace, live: SpilledTotals) -> u64 {
 }
 
 /// Runs one compaction of a keyspace with about `live_keys`, if its output fits on the disk.
-fn rewrite(store: &StoreInner, keyspace: &Keyspace, live_keys: u64) -> Result<(), Fault> {
+pub(super) fn rewrite(
+    store: &StoreInner,
+    keyspace: &Keyspace,
+    live_keys: u64,
+) -> Result<(), Fault> {
     let garbage = keyspace.garbage();
     let stored_keys = (keyspace.approximate_len() as u64).max(1);
     let live_key_bytes = garbage.key_bytes.div_ceil(stored_keys) * live_keys.min(stored_keys);
@@ -115,7 +119,7 @@ fn rewrite(store: &StoreInner, keyspace: &Keyspace, live_keys: u64) -> Result<()
 
 /// Flushes the payloads' memtable. fjall then deletes the replaced files of all keyspaces, but
 /// only if the memtable was not empty, and only those that were replaced before its last write.
-fn flush(store: &StoreInner, keyspaces: &Keyspaces) -> Result<(), Fault> {
+pub(super) fn flush(store: &StoreInner, keyspaces: &Keyspaces) -> Result<(), Fault> {
     check_space(store, 0)?;
     let mut batch = store.db.batch();
     batch.remove(&keyspaces.payloads, NO_PAYLOAD);

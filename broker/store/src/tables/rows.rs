@@ -33,6 +33,9 @@ pub(crate) const SPILLED: &[u8] = &[RESERVED, b'z'];
 /// The prefix of the reference counts of spilled payloads, one row per payload.
 pub(crate) const PAYLOADS: &[u8] = &[RESERVED, b'p'];
 
+/// The first key after those counts.
+pub(crate) const PAYLOADS_END: &[u8] = &[RESERVED, b'p' + 1];
+
 pub(crate) const PAYLOAD_KEY_BYTES: usize = 16;
 
 /// The prefix of the reference counts of segments. The key ends with the segment's number, and the

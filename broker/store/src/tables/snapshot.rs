@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::kv::{Guard, Readable};
@@ -84,6 +85,16 @@ impl TableSnapshot {
         system_rows.chain(self.keyspaces.rows_at(&self.view.snapshot))
     }
 
+    /// Returns the state machine's rows in `from..until`, in key order.
+    pub(crate) fn range<'a>(
+        &self,
+        from: &'a [u8],
+        until: &'a [u8],
+    ) -> impl Iterator<Item = Result<Row, Fault>> + use<'a> {
+        self.keyspaces
+            .range_at(Some(&self.view.snapshot), from, until)
+    }
+
     /// Returns the references to each segment of the log.
     pub(crate) fn live(&self) -> Result<BTreeMap<SegmentId, SegmentRefs>, Fault> {
         self.with_prefix(rows::COUNTS).map(read_count).collect()
@@ -108,7 +119,22 @@ impl TableSnapshot {
     pub(crate) fn counted(
         &self,
     ) -> impl Iterator<Item = Result<(PayloadRef, u64), Fault>> + Send + use<> {
-        self.with_prefix(rows::PAYLOADS).map(|guard| {
+        self.counted_after(None)
+    }
+
+    /// As [`TableSnapshot::counted`], for the payloads beyond `after`.
+    pub(crate) fn counted_after(
+        &self,
+        after: Option<PayloadRef>,
+    ) -> impl Iterator<Item = Result<(PayloadRef, u64), Fault>> + Send + use<> {
+        let start = match after {
+            Some(last) => Bound::Excluded(rows::payload_count_key(last)),
+            None => Bound::Included(rows::PAYLOADS.to_vec()),
+        };
+        let end = Bound::Excluded(rows::PAYLOADS_END.to_vec());
+
+        let counts = self.view.snapshot.range(&self.keyspaces.rows, (start, end));
+        counts.map(|guard| {
             let (key, value) = guard
                 .into_inner()
                 .map_err(fault("read counts of payloads"))?;

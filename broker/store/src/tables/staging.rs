@@ -212,6 +212,12 @@ fn ingest(
     keyspace: &Keyspace,
     rows: impl Iterator<Item = Result<Row, Fault>>,
 ) -> Result<(), Fault> {
+    // An empty ingestion would leave a file that fjall deletes only at the next start.
+    let mut rows = rows.peekable();
+    if rows.peek().is_none() {
+        return Ok(());
+    }
+
     let mut ingestion = keyspace.start_ingestion().map_err(fault("write rows"))?;
     for row in rows {
         let (key, value) = row?;

@@ -1,11 +1,15 @@
 //! fjall's maintenance operations. They do nothing, because a simulated keyspace has no files.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{Database, Keyspace, Result};
 
 pub(crate) fn sorted_files(_: &Keyspace) -> Vec<(PathBuf, u128)> {
     Vec::new()
+}
+
+pub(crate) fn collectable_below(_: &Database) -> u64 {
+    u64::MAX
 }
 
 impl Database {
@@ -15,6 +19,10 @@ impl Database {
 }
 
 impl Keyspace {
+    pub(crate) fn path(&self) -> &Path {
+        Path::new("")
+    }
+
     pub(crate) fn is_kv_separated(&self) -> bool {
         false
     }

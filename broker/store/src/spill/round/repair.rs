@@ -82,7 +82,7 @@ impl Round {
         result.map_err(|error| failed(&error.to_string()))
     }
 
-    fn read_spilled(&self, location: PayloadRef) -> Result<Bytes, Fault> {
+    pub(super) fn read_spilled(&self, location: PayloadRef) -> Result<Bytes, Fault> {
         if let Some(copy) = self.good_copies.get(&location) {
             return Ok(copy.clone());
         }
@@ -90,7 +90,7 @@ impl Round {
         stored.ok_or_else(|| failed("a spilled payload is missing"))
     }
 
-    fn unreadable_in_log(&self) -> Vec<PayloadRef> {
+    pub(super) fn unreadable_in_log(&self) -> Vec<PayloadRef> {
         let locations = Vec::from_iter(self.payloads.keys().copied());
         let entries = locations.chunk_by(|left, right| left.index == right.index);
         let damaged_entries = entries.filter(|of_entry| self.log.payloads(of_entry).is_err());
@@ -122,24 +122,37 @@ impl Round {
             return Err(failed("the disk is full"));
         }
 
-        // Payloads that are released meanwhile come back as orphans. After a crash, the flag of
-        // step 1 makes the next start remove them.
-        self.persist()?;
-        self.has_written.set(true);
         let payloads = view.counted().map(|row| {
             self.check_open()?;
             let (location, _) = row?;
             Ok((location, self.read_spilled(location)?))
         });
-        ingest_payloads(&keyspaces.payloads, payloads)?;
-        orphans::remove_uncounted(&self.store, &keyspaces)?;
-        self.persist()?;
-        self.has_written.set(false);
+        self.replace_spilled(payloads, orphans::stored(&keyspaces))?;
 
         // The view would keep the old files alive.
         self.view = None;
         compact_keyspace(&keyspaces.payloads)?;
         *self.shared.payload_damage() = None;
+        Ok(())
+    }
+
+    /// Writes spilled `payloads` to new files, and then removes those of `suspects` that have no
+    /// count. `suspects` must include all of them.
+    pub(crate) fn replace_spilled(
+        &self,
+        payloads: impl Iterator<Item = Result<(PayloadRef, Bytes), Fault>>,
+        suspects: impl Iterator<Item = Result<PayloadRef, Fault>>,
+    ) -> Result<(), Fault> {
+        let keyspaces = self.view()?.keyspaces();
+
+        // Payloads that are released meanwhile come back as orphans. After a crash, the flag of
+        // step 1 makes the next start remove them.
+        self.persist()?;
+        self.has_written.set(true);
+        ingest_payloads(&keyspaces.payloads, payloads)?;
+        orphans::remove_uncounted(&self.store, keyspaces, suspects)?;
+        self.persist()?;
+        self.has_written.set(false);
         Ok(())
     }
 
