@@ -205,6 +205,8 @@ impl Cluster {
         let spiller = Arc::clone(node.spiller());
         tasks.spawn(spill::run(spiller, node.options().spill.pause));
         tasks.spawn(hosting::run(Arc::clone(node), Arc::clone(&self.replicas)));
+        tasks.spawn(hosting::scrub::run(Arc::clone(node)));
+        tasks.spawn(hosting::scrub::repeat(Arc::clone(node)));
         tasks.spawn(leaders::run(Arc::clone(node)));
         tasks.spawn(mirror::run(Arc::clone(node)));
         tasks.spawn(Arc::clone(&self.exports).run_expiry());

@@ -12,6 +12,7 @@ pub(crate) mod reconcile;
 mod repair;
 mod resignation;
 mod restoration;
+pub(crate) mod scrub;
 pub(crate) mod succession;
 pub(crate) mod ticker;
 

@@ -28,6 +28,7 @@ mod queue;
 mod queue_move;
 mod resource_policy;
 mod schedule;
+mod scrub;
 mod subscription;
 mod topic;
 mod topic_move;
@@ -228,6 +229,7 @@ impl CatalogEdit<'_> {
             C::StartAtVersion { to } => return self.start_at_version(to).map(Ok),
             C::SetLayout(layout) => self.set_layout(layout),
             C::Hold { is_on } => Ok(self.set_hold(is_on)),
+            C::Scrub(command) => self.scrub(command),
             C::MoveQueue { name, to } => self.move_queue(&name, to),
             C::Move { resources, to } => self.move_all(&resources, to),
             C::RaisePartitions { name, count, among } => {

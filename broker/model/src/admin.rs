@@ -1,5 +1,5 @@
-//! The state of the cluster as a whole: the layout of groups on nodes, health, restores, holds and
-//! the time of its groups.
+//! The state of the cluster as a whole: the layout of groups on nodes, health, restores, holds,
+//! scrubs and the time of its groups.
 //!
 //! It may use `base` and `limit`.
 
@@ -7,4 +7,5 @@ pub mod early_drop;
 pub mod health;
 pub mod layout;
 pub mod recovery;
+pub mod scrub;
 pub mod time_sync;

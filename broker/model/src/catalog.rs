@@ -338,6 +338,8 @@ pub struct Catalog {
     pub layout: Arc<crate::admin::layout::Layout>,
     /// The restore and the hold, as stored. Not part of an account's view.
     pub recovery: crate::admin::recovery::Recovery,
+    /// The scrubs. Not part of an account's view.
+    pub scrubs: Arc<crate::admin::scrub::Scrubs>,
     /// The index of references to queues and topics.
     pub uses: Uses,
     /// The resource counts of each account.

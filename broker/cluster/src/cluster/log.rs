@@ -155,6 +155,11 @@ impl ReplicatedLog for Cluster {
     fn status(&self) -> ClusterStatus {
         let groups = self.node.statuses();
         let health = self.node.health(&groups);
+        let members = self.membership.members.get();
+        let incarnations = members
+            .iter()
+            .map(|(node, member)| (*node, member.incarnation.to_string()));
+
         ClusterStatus {
             node: self.membership.own.node,
             reasons: self.node.reasons(&groups, &health),
@@ -168,6 +173,7 @@ impl ReplicatedLog for Cluster {
             catalog_time: *self.node.meta().view().sync.lock(),
             groups,
             version: self.catalog().version,
+            incarnations: incarnations.collect(),
             ..ClusterStatus::default()
         }
     }

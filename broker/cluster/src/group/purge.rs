@@ -68,12 +68,12 @@ fn has_old_entries(group: &Group, log: &Log, bytes: u64) -> bool {
     let purged = last_purged.unwrap_or(0);
     let kept = if has_others(group) { KEEP_BYTES } else { 0 };
     let has_entries_before = |bytes| group.log().before_last_bytes(bytes) > Some(purged);
-    // A new group's entry 0 can be its only one in a damaged segment.
-    let pins_damage = group.log().last_in_damaged_segments() > last_purged;
+    // A new group's entry 0 can be its only one in a damaged or retired segment.
+    let must_purge = group.log().last_to_purge() > last_purged;
 
     // A disk that is full or short of space may never reach `bytes`, and would keep deleted events.
     applied > purged
-        && (pins_damage
+        && (must_purge
             || log.space().full
             || has_entries_before(bytes.saturating_add(kept))
             || (has_entries_before(kept.max(1)) && log.is_short_of_space()))
@@ -123,6 +123,5 @@ fn upto(group: &Group, snapshot: u64) -> Option<u64> {
         return Some(snapshot);
     }
     let last_old = group.log().before_last_bytes(KEEP_BYTES);
-    let last_damaged = group.log().last_in_damaged_segments();
-    Some(last_old.max(last_damaged)?.min(snapshot))
+    Some(last_old.max(group.log().last_to_purge())?.min(snapshot))
 }

@@ -22,10 +22,13 @@ impl Node {
         proposal: Proposal,
     ) -> impl Future<Output = Result<Outcome, Unavailable>> + '_ {
         // An audit record precedes operations on one group, which must not wait for the others.
+        // No data group adopts a scrub.
         let changes_catalog = match &proposal.command {
             Command::Catalog(command) => !matches!(
                 **command,
-                CatalogCommand::Note { .. } | CatalogCommand::NoteRedo(_)
+                CatalogCommand::Note { .. }
+                    | CatalogCommand::NoteRedo(_)
+                    | CatalogCommand::Scrub(_)
             ),
             _ => false,
         };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::{Fault, GroupId};
-use millrace_store::spill::{GoodCopies, Repair, Spiller};
+use millrace_store::spill::{GoodCopies, Repair, Scrub, ScrubProgress, Spiller};
 use millrace_store::tables::TableHandle;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -56,6 +56,17 @@ pub(crate) async fn repair(
     let spiller = Arc::clone(spiller);
     let repaired = platform::blocking(move || spiller.lock().repair(&tables, &copies)).await;
     repaired.map_err(|panic| Fault::new("repair a group", panic))?
+}
+
+/// Runs [`Spiller::scrub`], after the current round.
+pub(crate) async fn scrub(
+    spiller: &Shared,
+    scrub: &Arc<Mutex<Scrub>>,
+) -> Result<ScrubProgress, Fault> {
+    let spiller = Arc::clone(spiller);
+    let scrub = Arc::clone(scrub);
+    let stepped = platform::blocking(move || spiller.lock().scrub(&mut scrub.lock())).await;
+    stepped.map_err(|panic| Fault::new("scrub", panic))?
 }
 
 /// Adds the tables of a group, after the current round.

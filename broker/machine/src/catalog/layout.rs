@@ -24,6 +24,7 @@ impl CatalogEdit<'_> {
             return Err(Refusal::MoveInProgress(reason));
         }
 
+        self.note_new_replicas(&layout);
         self.tables.put(keys::LAYOUT, row::encode_json(&layout));
         Arc::make_mut(self.catalog).layout = Arc::new(layout);
         Ok(Outcome::Adopted(self.state.revision))

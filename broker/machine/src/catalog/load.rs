@@ -59,6 +59,7 @@ impl CatalogState {
             whole: None,
             layout: Arc::new(super::layout::open(tables)?),
             recovery: crate::group::recovery::open(tables)?,
+            scrubs: Arc::new(super::scrub::open(tables)?),
             archived_subscriptions: SharedMap::new(),
             archive_use: ArchiveUse::default(),
             changes: super::changes::records::load(tables)?,

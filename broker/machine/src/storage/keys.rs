@@ -26,6 +26,9 @@ pub(crate) const LAYOUT: &[u8] = &[CLUSTER, b'l'];
 /// The row of the cluster's restore and hold, in every group.
 pub(crate) const RECOVERY: &[u8] = &[CLUSTER, b'r'];
 
+/// The row of the cluster's scrubs, in group 0 only.
+pub(crate) const SCRUBS: &[u8] = &[CLUSTER, b's'];
+
 /// Returns the key range of all rows of one kind.
 pub(crate) fn tag_range(tag: u8) -> ([u8; 1], [u8; 1]) {
     ([tag], after_tag(tag))

@@ -64,6 +64,14 @@ impl Placement {
         &self.topic_moves
     }
 
+    /// The revision that began the oldest move of a queue or topic.
+    #[must_use]
+    pub fn first_move(&self) -> Option<Revision> {
+        let of_queue = self.moves.keys().next().map(|(revision, _)| revision);
+        let of_topic = self.topic_moves.keys().next();
+        of_queue.into_iter().chain(of_topic).min().copied()
+    }
+
     /// Records a new queue.
     pub fn add_queue(&mut self, id: QueueId, group: GroupId) {
         self.add_topic(group);

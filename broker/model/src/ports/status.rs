@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::health::Health;
+use crate::admin::scrub::{NodeScrub, Scrubs};
 use crate::admin::time_sync::TimeSync;
 use crate::base::id::GroupId;
 use crate::base::version::FormatVersion;
+use crate::time::Timestamp;
 
 /// The status of a node and its groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +44,19 @@ pub struct ClusterStatus {
     pub addresses: BTreeMap<u64, String>,
     /// Why a replica on this node has stopped applying its log; only in a cluster status.
     pub halted: BTreeMap<GroupId, String>,
+    /// Identifies the data directory of each member.
+    pub incarnations: BTreeMap<u64, String>,
+}
+
+impl ClusterStatus {
+    /// The state of each member's scrub, at the time of day `now`.
+    #[must_use]
+    pub fn scrubs(&self, scrubs: &Scrubs, now: Timestamp) -> BTreeMap<u64, NodeScrub> {
+        let of_member = |(node, incarnation): (&u64, &String)| {
+            (*node, scrubs.of_node(*node, incarnation, &self.health, now))
+        };
+        self.incarnations.iter().map(of_member).collect()
+    }
 }
 
 /// The formats that a node supports.

@@ -68,6 +68,7 @@ impl CatalogCommand {
             | C::RaisePartitions { .. }
             | C::EndRaise { .. }
             | C::Hold { .. }
+            | C::Scrub(_)
             | C::ReleaseVersions { .. }
             | C::NoteAlarm(_)
             | C::EndTelling { .. }

@@ -462,4 +462,6 @@ pub enum CatalogCommand {
         /// Its version.
         version: String,
     },
+    /// Orders a scrub, or records a node's part in it. Needs [`crate::Feature::Scrubs`].
+    Scrub(crate::admin::scrub::ScrubCommand),
 }

@@ -53,4 +53,14 @@ pub(super) static ADDED: &[AddedAlarm] = &[
            end of their retention. Add disk space, or retain less. {} names the events.",
         command: Command::Plain("doctor"),
     },
+    AddedAlarm {
+        name: "scrub-overdue",
+        feature: Feature::Scrubs,
+        rule: r#"{"metric": "node.scrub_overdue", "statistic": "max", "threshold": 0,
+            "period_seconds": 10}"#,
+        stored_note: "built-in:scrub-overdue",
+        note: "The node's files may hold bytes that were deleted longer ago than the deadline of \
+           scrubs allows. {} names the obstacle.",
+        command: Command::Plain("cluster scrub"),
+    },
 ];

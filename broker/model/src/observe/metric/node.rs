@@ -30,6 +30,13 @@ numbers! {
         /// 1 while it runs but needs an operator. The receiver of a report adds it.
         #[serde(skip)]
         sick,
+        /// The time as of which scrubs have left it clean, in seconds since 1970; 0 if there is
+        /// none. The receiver of a report adds it.
+        #[serde(skip)]
+        clean_as_of,
+        /// 1 while it has missed the deadline of scrubs. The receiver of a report adds it.
+        #[serde(skip)]
+        scrub_overdue,
     }
 }
 
@@ -50,6 +57,8 @@ counted! { NodeStats, "node", [
     ("open_files_ratio", "Open files and connections, as a share of the limit."),
     ("sync_seconds", "Recent average duration of a log sync; 0 if there was none."),
     ("sick", "1 if the node runs but is full, slow, damaged, cut off or rolled back, otherwise 0."),
+    ("clean_as_of_seconds", "Time before which nothing deleted is in the node's files, in seconds since 1970; 0 without a scrub."),
+    ("scrub_overdue", "1 if the node has missed the deadline of scrubs, otherwise 0."),
 ], [
     Row::new("up", State, Flag, Whole, |stats| stats.up, "1 if the node responds, otherwise 0").export("up", "", ""),
     Row::new("ready", State, Flag, Whole, |stats| stats.ready, "1 if the node is ready to serve requests, otherwise 0").export("ready", "", ""),
@@ -61,4 +70,6 @@ counted! { NodeStats, "node", [
     Row::new("open_files_ratio", State, Ratio, Millionths, |stats| stats.files, "Open files and connections, as a share of the limit").export("open_files_ratio", "", ""),
     Row::new("sync_seconds", State, Seconds, Millionths, |stats| stats.sync_micros, "Recent average duration of a log sync; 0 if there was none").export("sync_seconds", "", ""),
     Row::new("sick", State, Flag, Whole, |stats| stats.sick, "1 if the node runs but is full, slow, damaged, cut off or rolled back, otherwise 0").export("sick", "", ""),
+    Row::new("clean_as_of_seconds", State, Seconds, Whole, |stats| stats.clean_as_of, "Time before which nothing deleted is in the node's files, in seconds since 1970; 0 without a scrub").export("clean_as_of_seconds", "", ""),
+    Row::new("scrub_overdue", State, Flag, Whole, |stats| stats.scrub_overdue, "1 if the node has missed the deadline of scrubs, otherwise 0").export("scrub_overdue", "", ""),
 ]}
