@@ -1,7 +1,8 @@
-//! Cluster administration: readiness, membership and backups.
+//! Cluster administration: readiness, membership, backups and scrubs.
 
 pub(crate) mod backup;
 pub(crate) mod members;
+pub(crate) mod scrub;
 mod time;
 
 use std::sync::Arc;

@@ -40,6 +40,7 @@ mod supervisor;
 pub use admin::Admin;
 pub use admin::backup::Backup;
 pub use admin::members::NODE_MAX;
+pub use admin::scrub::{ScrubRequest, ScrubStatus};
 pub use auth::Auth;
 pub use auth::access::{Principal, PrincipalId, SealingKeys, Signer, Visibility};
 pub use auth::changes::CatalogEntry;

@@ -21,7 +21,7 @@ const NULLABLE: &[&str] = &[
     "ResourcePolicyConfig", "RewindBody", "StartRedriveBody", "StoredEvents", "SubscriptionConfig",
     "TopicConfig", "TopicSearch", "TransferBody", "Trial", "TrialCase",
     "ChangeReason", "ChangeRollout", "MemberBody", "OpenChangeBody", "ChangeRedo", "ReviewRequest",
-    "ReviewedMember", "RolloutOptions", "ResendRequest",
+    "ReviewedMember", "RolloutOptions", "ResendRequest", "ScrubBody",
     // Responses.
     "ClusterPlan", "DiagnosisSummary", "Evidence", "Finding", "Group", "Link", "LinkBatchReceipt",
     "LinkCounters", "Me", "Member", "MoveAnswer", "MoveView", "Node", "PlannedGroup", "PlannedNode",

@@ -4,6 +4,7 @@ mod can_stop;
 mod moves;
 mod placement;
 mod replace;
+mod scrub;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -91,6 +92,11 @@ pub(crate) enum ClusterVerb {
     /// Run it when the clocks are right and `millrace doctor` reports an offset of a group's time.
     /// No time jumps, so no lease, retention or deduplication window is cut short.
     SyncTime,
+    /// Remove deleted bytes from the files of all nodes, or show how clean they are
+    ///
+    /// A scrub copies all live data to new files while the nodes keep serving, one node at a time.
+    /// Without options, the command shows the setting and the time as of which each node is clean.
+    Scrub(scrub::ScrubArgs),
 }
 
 pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
@@ -122,6 +128,7 @@ pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
             );
         }
         ClusterVerb::SyncTime => return sync_time(&mut client, out).await,
+        ClusterVerb::Scrub(args) => return scrub::run(&mut client, out, args).await,
         ClusterVerb::Move(args) => return moves::run(&mut client, out, args).await,
     }
 

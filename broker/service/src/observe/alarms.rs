@@ -146,6 +146,10 @@ async fn validate(
         let catalog = auth.context.full_catalog();
         check_feature(&catalog, Feature::Health, "an alarm on this series")?;
     }
+    if ["node.clean_as_of_seconds", "node.scrub_overdue"].contains(&config.metric.as_str()) {
+        let catalog = auth.context.full_catalog();
+        check_feature(&catalog, Feature::Scrubs, "an alarm on this series")?;
+    }
 
     let account = auth.context.account();
     if let Some(object) = config.object()

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::admin::health::Health;
+use millrace_model::admin::scrub::NodeScrub;
 use millrace_model::observe::board::{StatsKey, StatsRegistry, StatsWriter};
 use millrace_model::observe::metric::{
     GroupStats, NodeStats, PluginStats, Stats, SubscriptionStats,
@@ -43,6 +44,7 @@ impl Observe<'_> {
         loop {
             let reports = self.state.reports.reports().await;
             aggregator.health = self.context.log().status().health;
+            aggregator.scrubs = self.node_scrubs();
             let drops = self.state.early_drops.by_topic();
             aggregator
                 .topics
@@ -68,6 +70,13 @@ impl Observe<'_> {
         }
     }
 
+    /// The state of each member's scrub, by this node's catalog.
+    pub(crate) fn node_scrubs(self) -> BTreeMap<u64, NodeScrub> {
+        let scrubs = &self.context.full_catalog().scrubs;
+        let status = self.context.log().status();
+        status.scrubs(scrubs, self.context.clock().now())
+    }
+
     /// All groups, that of the catalog first.
     pub(crate) fn groups(self) -> impl Iterator<Item = GroupId> {
         [GroupId::CATALOG]
@@ -87,6 +96,7 @@ impl Observe<'_> {
 struct Aggregator {
     writer: StatsWriter,
     health: Health,
+    scrubs: BTreeMap<u64, NodeScrub>,
     /// The last report of each node.
     last_reports: BTreeMap<u64, Report>,
     subscriptions: BTreeMap<SubscriptionId, SubscriptionStats>,
@@ -111,6 +121,7 @@ impl Aggregator {
         Self {
             writer: StatsWriter::new(registry),
             health: Health::default(),
+            scrubs: BTreeMap::new(),
             groups: Vec::new(),
             last_reports: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
@@ -215,6 +226,10 @@ impl Aggregator {
                 },
             };
             stats.sick = self.health.sickness(*node).is_some().into();
+            if let Some(scrub) = self.scrubs.get(node) {
+                stats.clean_as_of = scrub.clean_as_of.map_or(0, |at| at.0 / 1_000);
+                stats.scrub_overdue = scrub.is_overdue.into();
+            }
             self.writer.write(key, Some(&stats));
         }
     }

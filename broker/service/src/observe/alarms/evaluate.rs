@@ -153,6 +153,10 @@ impl Observe<'_> {
                 let health = self.context.log().status().health;
                 Some(health.sickness(name.parse().ok()?)?.text.clone())
             }
+            "node.scrub_overdue" => {
+                let node = name.parse().ok()?;
+                Some(self.node_scrubs().get(&node)?.describe_delay(node))
+            }
             "topic.dropped_early" => {
                 let drops = self.state.early_drops.by_topic();
                 Some(drops.get(&*account.full(name))?.describe(name))
