@@ -11,3 +11,4 @@ pub(crate) mod process;
 pub(crate) mod proxy;
 mod replicas;
 pub(crate) mod restores;
+pub(crate) mod scrub;

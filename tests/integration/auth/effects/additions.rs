@@ -144,6 +144,7 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("Push.reject_statuses", Own("it makes dead letters sooner, as `max_receives` does")),
     ("retry_now RetryBody.sequence", Own("it ends delays, and moves no message to another queue")),
     ("sync_time", Own("it reveals nothing, and ends no lease or retention")),
+    ("get_scrubs order_scrub ScrubBody.now ScrubBody.within_seconds ScrubBody.off", Own("they reveal no data, and remove only bytes that were deleted before")),
     ("can_stop_member", Own("it shows no more than the status of the cluster")),
     ("list_webhook_refusals", Own("it has counts and error codes, and nothing of a delivery")),
     ("receive_webhook", Own("whoever set its secret may publish")),
