@@ -33,6 +33,7 @@ use crate::api::cluster::backup;
 use crate::api::cluster::members::{self, AddBody, Cluster, TransferBody};
 use crate::api::cluster::moving::{self, MoveAnswer, MoveBody};
 use crate::api::cluster::placement::{self, BalancingBody, ClusterPlan};
+use crate::api::cluster::scrub;
 use crate::api::jobs::cursor::{self, CursorView, ReplayBody};
 use crate::api::jobs::erase;
 use crate::api::jobs::parked::{
@@ -237,6 +238,8 @@ fn operating() -> Vec<Route> {
         post("/v1/cluster/move", "move_queue", moving::start).always_admitted().takes::<MoveBody>(true).returns::<MoveAnswer<'_>>(200).returns::<MoveAnswer<'_>>(202).errors(WRITE_ERRORS),
         delete("/v1/cluster/hold", "end_hold", members::end_hold).always_admitted().returns_nothing(204).errors(REMOVE),
         post("/v1/cluster/sync-time", "sync_time", members::sync_time).always_admitted().returns::<members::SyncedTime>(200).errors(MEMBERS),
+        get("/v1/cluster/scrub", "get_scrubs", scrub::show).always_admitted().returns::<scrub::Scrubs>(200).errors(READ),
+        post("/v1/cluster/scrub", "order_scrub", scrub::order).always_admitted().takes::<scrub::ScrubBody>(true).returns::<scrub::Scrubs>(200).errors(MEMBERS),
         post("/v1/cluster/backup", "take_backup", backup::take).always_admitted().returns_bytes().errors(READ),
         post("/v1/dry-run", "dry_run", |call| dry_run::run(call, router())).takes::<DryRunBody<'_>>(true).returns::<DryRunResponse>(200).errors(DRY_RUN),
         get("/", "get_front_page", front::show).returns_text(front::FORMS).returns_nothing(307).errors(LOOK),

@@ -172,6 +172,8 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("cancel_drain", &["cluster:add_member cluster", "cluster:get cluster"]),
     ("end_hold", &["cluster:backup cluster"]),
     ("sync_time", &["cluster:backup cluster"]),
+    ("get_scrubs", &["cluster:get cluster"]),
+    ("order_scrub", &["cluster:backup cluster"]),
     ("move_queue", &["cluster:move_queue cluster"]),
     ("take_backup", &["cluster:backup cluster"]),
     ("dry_run", &[]),

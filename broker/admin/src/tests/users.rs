@@ -115,6 +115,7 @@ const BODIES: &[(&str, &str)] = &[
     ("set_balancing", "{}"),
     ("cancel_replica_move", r#"{"group": 1}"#),
     ("transfer_leadership", r#"{"node": 1}"#),
+    ("order_scrub", r#"{"now": true}"#),
     ("move_queue", r#"{"queue": "work", "group": 1}"#),
 ];
 

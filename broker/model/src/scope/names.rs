@@ -488,6 +488,7 @@ impl Names for CatalogCommand {
             | C::RaisePartitions { .. }
             | C::EndRaise { .. }
             | C::Hold { .. }
+            | C::Scrub(_)
             | C::Move { .. }
             | C::Leave { .. }
             | C::EndMove { .. }

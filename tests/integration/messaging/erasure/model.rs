@@ -1,16 +1,19 @@
 //! People are erased one by one, while their messages are received, dead-lettered, redriven and
 //! rewound, queues and the topic move, and nodes and the command itself are killed. Each person has
-//! a random marker. `ERASURE_SEED` selects another run. A seed fixes the choices, not their timing.
+//! a random marker, which a scrub must then remove from all files. `ERASURE_SEED` selects another
+//! run. A seed fixes the choices, but not their timing.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use millrace_tests::{Client, Cluster, Wait, cli};
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use super::{apply, numbers, report_of};
+use crate::admin::scrub::traces::{assert_scrubbed, assert_stored, marker, markers_in};
 use crate::observe::history_of_exits::SOON;
 use crate::scene::{await_counter, await_move, counter, post_all, receive, settle};
 
@@ -49,8 +52,7 @@ impl Run {
         let seed = std::env::var("ERASURE_SEED").map_or(1, |text| text.parse().expect("a number"));
         println!("ERASURE_SEED={seed}");
         let mut random = fastrand::Rng::with_seed(seed);
-        let mut new_marker = || String::from_iter((0..12).map(|_| random.alphanumeric()));
-        let markers = Vec::from_iter((0..PEOPLE).map(|_| new_marker()));
+        let markers = Vec::from_iter((0..PEOPLE).map(|_| marker()));
 
         let events = Vec::from_iter((1..=EVENTS).map(|n| {
             let person = random.usize(..PEOPLE);
@@ -268,13 +270,41 @@ fn erase_with_faults(cluster: &mut Cluster, run: &mut Run) {
     });
 }
 
+/// Takes a backup and scrubs the nodes. Neither may have a marker of an erased person afterwards.
+fn assert_no_traces(cluster: &mut Cluster, markers: &[String]) {
+    let url = cluster.url(1);
+    cluster.wait_until_level();
+    let folder = TempDir::new().unwrap();
+    cli("backup --to")
+        .arg(folder.path().join("backup"))
+        .server(&url)
+        .ok();
+    let backed_up = markers_in(folder.path());
+    assert!(!backed_up.is_empty());
+    assert!(
+        backed_up
+            .iter()
+            .all(|(marker, _)| !markers.contains(marker)),
+        "{backed_up:?}"
+    );
+
+    let ordered_at = SystemTime::now();
+    cli("cluster scrub --now --wait").server(&url).ok();
+    for node in cluster.numbers() {
+        assert_scrubbed(cluster.node(node).data(), markers, ordered_at);
+    }
+}
+
 fn check_erasures(nodes: u64) {
     let mut run = Run::new();
     let mut cluster = Cluster::start(nodes);
     apply(&cluster.url(1), FILE);
     run.publish(&cluster.client(1));
 
+    assert_stored(cluster.node(1).data(), &run.markers);
+
     erase_with_faults(&mut cluster, &mut run);
+    assert_no_traces(&mut cluster, &run.markers[..ERASED]);
 
     let survivors = run.survivors();
     assert!(survivors.len() < run.events.len());
