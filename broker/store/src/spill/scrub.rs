@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use millrace_model::{Fault, GroupId, PayloadRef};
 
+use crate::clock::Instant;
 use crate::log::Log;
 use crate::spill::Spiller;
 use crate::spill::round::scrub::{SLICE_BYTES, empty_segment, rewrite_slice};
@@ -144,8 +145,9 @@ impl Spiller {
         let Some(step) = scrub.steps.pop_front() else {
             return Ok(ScrubProgress::Done);
         };
+        let began = Instant::now();
         let result = self.take_step(scrub, step);
-        tracing::debug!(?step, ?result, "took a step of the scrub");
+        tracing::debug!(?step, ?result, took = ?began.elapsed(), "took a step of the scrub");
         if matches!(result, Err(_) | Ok(ScrubProgress::Waiting(_))) {
             scrub.steps.push_front(step);
         }

@@ -53,6 +53,25 @@ pub(crate) fn stored(keyspaces: &Keyspaces) -> impl Iterator<Item = Result<Paylo
         .map(payload_key)
 }
 
+/// Returns those of the ordered `payloads` that have no count when the first of them is read.
+pub(crate) fn uncounted_among<'a>(
+    keyspaces: &'a Keyspaces,
+    payloads: &'a [PayloadRef],
+) -> impl Iterator<Item = Result<PayloadRef, Fault>> + 'a {
+    let ends = payloads.first().zip(payloads.last());
+    ends.into_iter().flat_map(|(first, last)| {
+        let keys = rows::payload_count_key(*first)..=rows::payload_count_key(*last);
+        let counted = keyspaces.rows.range(keys).map(count_key);
+        match counted.collect::<Result<Vec<_>, _>>() {
+            Ok(counted) => {
+                let is_uncounted = |payload: &&PayloadRef| counted.binary_search(payload).is_err();
+                Vec::from_iter(payloads.iter().filter(is_uncounted).copied().map(Ok))
+            }
+            Err(fault) => vec![Err(fault)],
+        }
+    })
+}
+
 /// Removes those of the stored `payloads` that have no count. Returns their number.
 pub(crate) fn remove_uncounted(
     store: &StoreInner,

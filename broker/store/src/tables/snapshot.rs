@@ -115,6 +115,32 @@ impl TableSnapshot {
             .transpose()
     }
 
+    /// Reads spilled payloads that are neighbours, in one scan. `locations` must be in order.
+    ///
+    /// # Errors
+    /// One of them is missing or damaged.
+    pub(crate) fn payloads(&self, locations: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
+        let mut payloads = Vec::with_capacity(locations.len());
+        let (Some(first), Some(last)) = (locations.first(), locations.last()) else {
+            return Ok(payloads);
+        };
+
+        let keys = rows::payload_key(*first)..=rows::payload_key(*last);
+        let mut wanted = locations.iter().peekable();
+        for guard in self.view.snapshot.range(&self.keyspaces.payloads, keys) {
+            let (key, value) = guard.into_inner().map_err(fault("read a payload"))?;
+            let stored = rows::read_payload_key(&key);
+            if let Some(location) = wanted.next_if(|location| Some(**location) == stored) {
+                payloads.push(payload::decode(*location, &value)?);
+            }
+        }
+
+        if wanted.next().is_some() {
+            return Err(Fault::new("read a payload", "a spilled payload is missing"));
+        }
+        Ok(payloads)
+    }
+
     /// Returns the spilled payloads that have a reference count, with that count, in order.
     pub(crate) fn counted(
         &self,

@@ -82,7 +82,7 @@ impl Round {
         result.map_err(|error| failed(&error.to_string()))
     }
 
-    pub(super) fn read_spilled(&self, location: PayloadRef) -> Result<Bytes, Fault> {
+    fn read_spilled(&self, location: PayloadRef) -> Result<Bytes, Fault> {
         if let Some(copy) = self.good_copies.get(&location) {
             return Ok(copy.clone());
         }
@@ -137,7 +137,7 @@ impl Round {
     }
 
     /// Writes spilled `payloads` to new files, and then removes those of `suspects` that have no
-    /// count. `suspects` must include all of them.
+    /// count. `suspects` is read after the write, and must include all that were released by then.
     pub(crate) fn replace_spilled(
         &self,
         payloads: impl Iterator<Item = Result<(PayloadRef, Bytes), Fault>>,

@@ -10,7 +10,7 @@ use crate::log::{Log, SegmentId};
 use crate::spill::ReferencesOf;
 use crate::spill::collect::count_references;
 use crate::spill::row_map::RowMap;
-use crate::tables::{SpilledTotals, TableHandle};
+use crate::tables::{SpilledTotals, TableHandle, orphans};
 
 /// A slice of spilled payloads ends after this many bytes, which it holds in memory.
 pub(crate) const SLICE_BYTES: u64 = if cfg!(any(test, simulation)) {
@@ -58,14 +58,12 @@ pub(crate) fn rewrite_slice(
         return Ok(None);
     }
 
-    let mut payloads = Vec::with_capacity(locations.len());
-    for location in &locations {
-        let bytes = round.read_spilled(*location);
-        payloads.push(bytes.map_err(|fault| tables.record_payload_damage(fault))?);
-    }
+    let payloads = round.view()?.payloads(&locations);
+    let payloads = payloads.map_err(|fault| tables.record_payload_damage(fault))?;
 
     let copies = locations.iter().copied().zip(payloads).map(Ok);
-    round.replace_spilled(copies, locations.iter().copied().map(Ok))?;
+    let suspects = orphans::uncounted_among(round.view()?.keyspaces(), &locations);
+    round.replace_spilled(copies, suspects)?;
     Ok(locations.last().copied())
 }
 

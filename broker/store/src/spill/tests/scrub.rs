@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use super::*;
 use crate::spill::round::Round;
 use crate::spill::{Scrub, ScrubProgress};
+use crate::tables::orphans;
 
 /// Runs a scrub, and calls `after_step` whenever it has advanced.
 fn scrub_with(
@@ -155,14 +156,17 @@ fn a_payload_that_is_released_while_a_scrub_rewrites_it_does_not_come_back() {
     let round = Round::begin(&handle, node.log.group(GROUP), BTreeSet::new()).unwrap();
     node.thin(|payload| payload != released);
 
-    // The suspects are read once the copy is in place.
+    // The suspects are read once the copies are in place.
+    let slice = [location(1, 9), released, location(2, 1)];
+    let keyspaces = handle.snapshot(false).unwrap().keyspaces().clone();
     let mut crashed = None;
-    let suspects = std::iter::once_with(|| {
+    let suspects = orphans::uncounted_among(&keyspaces, &slice).inspect(|suspect| {
+        assert_eq!(*suspect.as_ref().unwrap(), released);
         assert!(handle.payload(released).unwrap().is_some());
         crashed = Some(crash(dir.path()));
-        Ok(released)
     });
-    let copies = std::iter::once(Ok((released, bytes(released).into())));
+    let copies = slice.map(|payload| Ok((payload, bytes(payload).into())));
+    let copies = copies.into_iter();
     round.replace_spilled(copies, suspects).unwrap();
     drop(round);
 
