@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use millrace_tests::{Broker, Client, Cluster, Groups, Wait, assert_contains, awaited};
+use millrace_tests::{
+    Broker, Client, Cluster, Groups, Wait, assert_contains, awaited, cli, fast_temp_dir,
+};
 use serde_json::{Value, json};
 
 use crate::scene::{
@@ -162,6 +164,42 @@ fn a_scrub_removes_what_was_deleted_from_the_log_and_from_spilled_data() {
     assert_scrubbed(broker.data(), &later_markers, before);
     assert_kept(&client);
     audit(&mut broker);
+}
+
+#[test]
+fn a_node_scrubs_after_it_has_got_replicas_and_after_a_restore() {
+    let mut cluster = Cluster::start(3);
+    let client = cluster.client(1);
+    prepare(&client);
+    let markers = plant(&client);
+    delete_planted(&client);
+
+    // Node 4 gets its replicas while their sources may still have the markers.
+    let (before, ordered_at) = order(&client);
+    cluster.join(4, 1);
+    cluster.wait_until_placed(4);
+    cluster.command(4, &["drain", "3"]).ok();
+    cluster.wait_until_placed(4);
+    for node in [1, 2, 4] {
+        await_status(&client, node, "clean_as_of", &ordered_at);
+        assert_scrubbed(cluster.node(node).data(), &markers, before);
+    }
+
+    let folder = fast_temp_dir().unwrap();
+    let backup = folder.path().join("backup");
+    let data = folder.path().join("data");
+    cluster.node(4).cli("backup --to").arg(&backup).ok();
+    let restore = cli("restore --node 4").arg(&backup).arg("--data");
+    restore.arg(&data).ok();
+    drop(cluster);
+
+    let started_at = SystemTime::now();
+    let mut broker = Broker::with_flags(&["--node", "4"]);
+    broker.keep_data_in(data);
+    broker.restart();
+    await_status(&broker.client(), 4, "clean_as_of", &ordered_at);
+    assert_scrubbed(broker.data(), &markers, started_at);
+    assert_kept(&broker.client());
 }
 
 #[test]

@@ -44,6 +44,9 @@ pub(super) fn open(tables: &dyn Tables) -> Result<Layout, Fault> {
 /// # Errors
 /// A [`Fault`] if the row cannot be read.
 pub fn restore_layout(tables: &mut dyn Tables, node: u64, entry: NodeEntry) -> Result<(), Fault> {
+    // Their records name versions of the layout, which begin at 1 again.
+    super::scrub::forget_nodes(tables)?;
+
     let old = open(tables)?;
     if old == Layout::default() {
         return Ok(());

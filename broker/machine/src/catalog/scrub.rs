@@ -73,6 +73,18 @@ pub(super) fn open(tables: &dyn Tables) -> Result<Scrubs, Fault> {
     }
 }
 
+/// Forgets the nodes of the cluster that restored tables come from. The setting and the last cut
+/// stay, so the restored node scrubs too.
+pub(super) fn forget_nodes(tables: &mut dyn Tables) -> Result<(), Fault> {
+    let mut scrubs = open(tables)?;
+    if !scrubs.nodes.is_empty() {
+        scrubs.nodes.clear();
+        scrubs.turn = None;
+        tables.put(keys::SCRUBS, row::encode_json(&scrubs));
+    }
+    Ok(())
+}
+
 /// `now` is the group's time.
 fn apply(
     scrubs: &mut Scrubs,
