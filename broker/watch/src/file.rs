@@ -278,14 +278,19 @@ mod tests {
     fn a_file_from_before_the_series_of_health_opens() {
         let mut file = Vec::new();
         for (object, count) in stat_counts() {
-            let is_shorter = matches!(object, Object::Topic | Object::Node);
-            varint::put(&mut file, count - u64::from(is_shorter));
+            let stored_count = match object {
+                Object::Topic => count - 1,
+                Object::Node => 9,
+                _ => count,
+            };
+            varint::put(&mut file, stored_count);
         }
         (0..QueueStats::COUNT + TopicStats::COUNT).for_each(|_| varint::put(&mut file, 0));
         put_series(&mut file, StatsKey::Node(1), &Series::new(1_000, &[7; 9]));
 
         let history = read(&mut Reader(&file), History::new(1 << 20)).expect("a history");
-        assert_eq!(history.by_resource[&StatsKey::Node(1)].now[8..], [7, 0]);
+        let stats = &history.by_resource[&StatsKey::Node(1)].now;
+        assert_eq!(stats[8..], [7, 0, 0, 0]);
     }
 
     #[test]

@@ -307,6 +307,59 @@ subscriptions:
 }
 
 #[test]
+fn an_erasure_reaches_behind_topics_windows_schedules_transactions_and_backtests() {
+    let broker = Broker::start();
+    let file = r#"
+project: shop
+topics: {orders: {}, jobs: {}}
+queues: {couriers: {}, latest: {}, open: {transactions: {}}}
+subscriptions:
+  orders/jobs: {to: {topic: jobs}}
+  jobs/couriers: {to: {queue: couriers}}
+  orders/latest:
+    run: from_events
+    plugins:
+      - jq: 'set_attr("subject"; "anyone") | set_attr("partitionkey"; .n | tostring) | {n}'
+      - {name: window, version: 1.0.0, config: {mode: debounce, seconds: 1}}
+    to: {queue: latest}
+"#;
+    apply(broker.url(), file);
+    let client = broker.client();
+    publish_orders(&client, 20);
+    await_counter(&client, "latest", "ready", 20, SOON);
+    broker
+        .cli("plugin backtest --on orders/jobs --jq {to:.email}")
+        .ok();
+    let backtests = || {
+        broker
+            .cli("plugin backtests orders/jobs --output json")
+            .ok()
+    };
+    assert_contains(&backtests(), ANN);
+
+    let behind = erase(&broker, "ann --topic jobs --yes", 3);
+    assert_eq!(erased_rows(&behind), ["queue couriers 1 0 1"]);
+    assert_eq!(left_rows(&behind), ["topic orders source [3]"]);
+
+    broker.cli("schedule create renew --every-seconds 3600 --to topic:orders --type t --attribute subject=ann").ok();
+    let report = erase(&broker, "ann --yes", 3);
+    let left = report["left"].as_array().unwrap().iter();
+    let places = Vec::from_iter(left.map(|item| row(item, "kind name")));
+    assert_eq!(places, ["queue latest", "schedule renew"]);
+    assert_eq!(report["held_ids"], json!(["order-3"]));
+    assert!(!backtests().contains(ANN));
+
+    let prepare = r#"queue prepare open --to topic:orders {"customer":350}"#;
+    broker.cli(prepare).ok();
+    let report = erase(
+        &broker,
+        r#"--match {"customer":[350]} --scope data --yes"#,
+        3,
+    );
+    assert_eq!(left_rows(&report), ["queue open transaction [1]"]);
+}
+
+#[test]
 fn any_later_erasure_finishes_an_interrupted_one() {
     let (broker, client) = shop();
 

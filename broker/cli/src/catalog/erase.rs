@@ -137,7 +137,7 @@ impl EraseArgs {
         allow_broad: bool,
     ) -> Result<Report> {
         let bar = output::progress(0, "events", if dry_run { "searching" } else { "erasing" });
-        let mut report = Report::new(dry_run);
+        let mut report = Report::new(dry_run, self.reference.clone());
         let mut after = None;
 
         let result = loop {
@@ -157,9 +157,12 @@ impl EraseArgs {
         };
         bar.finish_and_clear();
 
-        if result.is_err() && !dry_run && !report.is_empty() {
-            output::eprint_line(&report.table());
-            failure::note("the erasure is not complete: run the same command again");
+        // Without a refusal, the last request may have erased something too.
+        let is_interrupted = result
+            .as_ref()
+            .is_err_and(|error| failure::is_transient(error) || !report.is_empty());
+        if is_interrupted && !dry_run {
+            failure::note("a part may be erased: run the same command again to finish");
         }
         result.map(|()| report)
     }

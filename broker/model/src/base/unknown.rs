@@ -98,7 +98,7 @@ impl UnknownReason {
             Self::LaterSubscription => "events from before a subscription that would now take them",
             Self::OutOfOrder => "events whose correction would follow later messages of its key",
             Self::Expired => "events whose right message would have expired",
-            Self::Erased => "events that were erased",
+            Self::Erased => "erased events, whether or not they were concerned",
         }
     }
 }

@@ -156,6 +156,11 @@ pub struct ErasureStep {
     pub broad_topics: Vec<String>,
     /// The links that were given selected events. Erase these at the other end too.
     pub links: BTreeSet<String>,
+    /// The topics that retain no events, so that their edited messages cannot be followed.
+    pub unretained_topics: BTreeSet<String>,
+    /// The ids of selected events that a stateful plugin may have kept. This erasure looks for them
+    /// in states and outputs. A later one needs them among its `mentions`.
+    pub held_ids: BTreeSet<String>,
     /// The number of events, messages and keys that it has examined.
     pub scanned: u64,
     /// Pass it as `after` to continue. Absent at the end.
@@ -180,6 +185,8 @@ pub enum PlaceKind {
     Timer,
     /// A version of a lookup.
     Lookup,
+    /// The event that a schedule publishes.
+    Schedule,
 }
 
 /// The events or messages that an erasure deletes from one place.
@@ -235,6 +242,8 @@ pub enum LeftReason {
     /// The place has messages that do not name their event, and got edited copies of a selected
     /// one before format 7.
     Untraced,
+    /// A stateful plugin may have kept more selected events than one erasure can follow by id.
+    TooManyHeld,
     /// Messages were redriven or rewound during each search of the queues.
     Unsettled,
 }

@@ -96,15 +96,20 @@ impl Erasure<'_> {
             self.position.go_to(stage.clone());
             match self.advance(stage, place.as_ref(), &stages).await {
                 Ok(Progress::Done) => {
-                    let later = stages.range(stage..).nth(1);
-                    let next = later.map_or(Stage::End, |(next, _)| next.clone());
-                    let has_searched = matches!(stage, Stage::Search(_));
-                    self.position.go_to(next);
+                    let finished = stage.clone();
+                    let has_searched = matches!(finished, Stage::Search(_));
 
-                    // A search can add places in other accounts.
-                    if has_searched && !self.position.foreign.is_empty() {
+                    // A search can add states to look at, and places in other accounts.
+                    let Position {
+                        foreign, held_ids, ..
+                    } = &self.position;
+                    if has_searched && !(foreign.is_empty() && held_ids.is_empty()) {
                         stages = self.stages();
                     }
+
+                    let later = stages.range(finished..).nth(1);
+                    self.position
+                        .go_to(later.map_or(Stage::End, |(next, _)| next.clone()));
                 }
                 Ok(Progress::Unfinished) => {}
                 // The counts so far must not be lost. The next request meets the error again.
@@ -145,6 +150,10 @@ impl Erasure<'_> {
                 self.erase_messages(place, *holder).await
             }
             Stage::Lookup(digest, ..) => self.search_lookup(place, digest).await,
+            Stage::Schedule(_) => {
+                self.search_schedule(place);
+                Ok(Progress::Done)
+            }
             _ => Err(ServiceError::bug("a stage of an erasure has no place")),
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::jobs::cursor::Start;
-use millrace_model::log::query::{EventsWanted, RetainedEventRef, RetainedEvents};
+use millrace_model::log::query::{EventState, EventsWanted, RetainedEventRef, RetainedEvents};
 use millrace_model::{Feature, GroupId, Query, Refusal, Timestamp, Unavailable, limit};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -297,6 +297,28 @@ impl Messaging<'_> {
                 _ => return Ok(page),
             }
         }
+    }
+
+    /// Returns those of up to a page of events that are erased.
+    pub(crate) async fn erased_among(
+        self,
+        name: &str,
+        sequences: Vec<u64>,
+    ) -> Result<Vec<u64>, ServiceError> {
+        if sequences.is_empty() {
+            return Ok(sequences);
+        }
+        let catalog = self.context.fresh_for_topic(name).await?;
+        let topic = &lookup::topic(&catalog, name)?.topic;
+
+        let query = Query::EventStates {
+            topic: topic.id,
+            sequences: sequences.clone(),
+        };
+        let states: Vec<EventState> = self.context.read(topic.group, query).await??;
+        let with_states = sequences.into_iter().zip(states);
+        let erased = with_states.filter(|(_, state)| *state == EventState::Erased);
+        Ok(erased.map(|(sequence, _)| sequence).collect())
     }
 
     /// Returns the first sequence from `from` on that is not erased, or the end of a page.

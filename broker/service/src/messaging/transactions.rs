@@ -55,6 +55,23 @@ struct TransactionEvent<'a> {
     event: &'a RawValue,
 }
 
+/// Returns the events of the transaction that a stored message holds; none for any other message.
+pub(super) fn held_events(stored: &[u8]) -> Vec<Bytes> {
+    #[derive(Deserialize)]
+    struct Message<'a> {
+        #[serde(borrow)]
+        data: TransactionData<'a>,
+    }
+
+    let Ok(Message { data }) = serde_json::from_slice(stored) else {
+        return Vec::new();
+    };
+    let texts = data.messages.iter().map(|message| message.event.get());
+    texts
+        .map(|text| Bytes::copy_from_slice(text.as_bytes()))
+        .collect()
+}
+
 /// An event of a transaction that is ready to be committed.
 struct PlannedEvent {
     concluded: Concluded,

@@ -15,8 +15,9 @@ const SEQUENCES_MAX: usize = 1_000;
 /// The most commands that are printed for one place.
 const COMMANDS_MAX: usize = 20;
 
-const UNREACHABLE: &str = "Consumers, push endpoints and earlier backups keep their copies. The \
-                           bytes stay in the broker's files until `millrace cluster scrub`.";
+const UNREACHABLE: &str = "Consumers, push endpoints and earlier backups keep their copies. Recent \
+                           plugin logs and push attempts stay in memory until a restart. The bytes \
+                           stay in the broker's files until `millrace cluster scrub`.";
 
 #[derive(Deserialize)]
 pub(super) struct Step {
@@ -24,6 +25,8 @@ pub(super) struct Step {
     left: Vec<Leftover>,
     broad_topics: Vec<String>,
     links: Vec<String>,
+    unretained_topics: Vec<String>,
+    held_ids: Vec<String>,
     pub(super) scanned: u64,
     pub(super) next: Option<String>,
 }
@@ -62,17 +65,21 @@ struct Items {
 #[derive(Default)]
 pub(super) struct Report {
     is_dry: bool,
+    reference: Option<String>,
     /// In the order in which the erasure reached the places.
     erased: Vec<Counts>,
     left: BTreeMap<Cause, Items>,
     broad_topics: BTreeSet<String>,
     links: BTreeSet<String>,
+    unretained_topics: BTreeSet<String>,
+    held_ids: BTreeSet<String>,
 }
 
 impl Report {
-    pub(super) fn new(is_dry: bool) -> Self {
+    pub(super) fn new(is_dry: bool, reference: Option<String>) -> Self {
         Self {
             is_dry,
+            reference,
             ..Self::default()
         }
     }
@@ -98,6 +105,8 @@ impl Report {
         }
         self.broad_topics.extend(step.broad_topics);
         self.links.extend(step.links);
+        self.unretained_topics.extend(step.unretained_topics);
+        self.held_ids.extend(step.held_ids);
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -184,7 +193,7 @@ impl Report {
         }
         if self.is_dry && self.is_broad() {
             lines.push(format!(
-                "{} That needs --allow-broad.",
+                "{} Erasing them needs --allow-broad.",
                 self.broad_warning()
             ));
         }
@@ -201,7 +210,7 @@ impl Report {
         }
         for (cause, items) in &self.left {
             lines.push(format!("  {}", output::one_line(&cause.describe(items))));
-            let commands = cause.commands(items, hints);
+            let commands = cause.commands(items, hints, self.reference.as_deref());
             let shown = commands.iter().take(COMMANDS_MAX);
             lines.extend(shown.map(|command| format!("    {}", output::one_line(command))));
             if commands.len() > COMMANDS_MAX {
@@ -209,6 +218,25 @@ impl Report {
             }
         }
 
+        lines.extend(self.notes());
+        out.done(&lines.join("\n"), &Value::Null)
+    }
+
+    /// Says what the erasure cannot reach, or what a repeat would miss.
+    fn notes(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        if !self.is_dry && !self.is_complete() && !self.held_ids.is_empty() {
+            let ids = Vec::from_iter(self.held_ids.iter().take(COMMANDS_MAX).cloned()).join(", ");
+            lines.push(output::one_line(&format!(
+                "A window refers to its events by id. When you erase again, add --mention for each \
+                 of these (`--output json` has all): {ids}"
+            )));
+        }
+        for topic in &self.unretained_topics {
+            lines.push(format!(
+                "Topic {topic} retains no events, so only their content finds its messages."
+            ));
+        }
         for link in &self.links {
             lines.push(format!(
                 "Link {link} was given these events: erase them at its target too."
@@ -217,7 +245,7 @@ impl Report {
         if !self.is_empty() {
             lines.push(UNREACHABLE.to_owned());
         }
-        out.done(&lines.join("\n"), &Value::Null)
+        lines
     }
 
     fn to_json(&self, hints: &Hints) -> Value {
@@ -229,7 +257,7 @@ impl Report {
                 "detail": cause.describe(items),
                 "sequences": items.sequences,
                 "keys": items.keys,
-                "commands": cause.commands(items, hints),
+                "commands": cause.commands(items, hints, self.reference.as_deref()),
             })
         });
 
@@ -243,6 +271,8 @@ impl Report {
             "left": Vec::from_iter(left),
             "broad_topics": self.broad_topics,
             "links": self.links,
+            "unretained_topics": self.unretained_topics,
+            "held_ids": self.held_ids,
         })
     }
 }
@@ -286,13 +316,19 @@ impl Cause {
                 "has the text, perhaps with other people's data. An open window delivers it when \
                  it ends: erase again then, or delete it now"
             }
+            ("mention", "schedule") => "has the text, and will publish it again",
+            ("too_many_held", _) => {
+                "too many events to follow into windows; check their queues yourself"
+            }
             ("mention", _) => "has the text but is not selected, and may be about other people too",
             ("source", _) => {
                 "is not selected, but a selected message was made from it, and a redo, resend or \
                  replay would make it again"
             }
             ("undecided", _) => "the filter exceeded its work limit, so it is not known to match",
-            ("forbidden", _) => "made from an erased event, but you may not erase there",
+            ("forbidden", _) => {
+                "made from an erased event; ask someone who may erase there to run this"
+            }
             ("not_searched", _) => {
                 "not searched, since you lack the rights; name your own places with --topic or \
                  --queue, or ask an administrator"
@@ -315,7 +351,7 @@ impl Cause {
     }
 
     /// Returns the commands that remove the items, for someone with the rights.
-    fn commands(&self, items: &Items, hints: &Hints) -> Vec<String> {
+    fn commands(&self, items: &Items, hints: &Hints, reference: Option<&str>) -> Vec<String> {
         let Some(name) = self.name.as_deref() else {
             return Vec::new();
         };
@@ -345,21 +381,31 @@ impl Cause {
                 let operands = Vec::from_iter([name.to_owned()].into_iter().chain(sequences));
                 vec![hints.command_with("parked discard", &operands)]
             }
-            kind => erase_commands(kind, name, &items.sequences, hints),
+            "schedule" => vec![hints.command("schedule delete", &[name])],
+            kind => erase_commands(kind, name, &items.sequences, hints, reference),
         }
     }
 }
 
-fn erase_commands(kind: &str, name: &str, sequences: &BTreeSet<u64>, hints: &Hints) -> Vec<String> {
+fn erase_commands(
+    kind: &str,
+    name: &str,
+    sequences: &BTreeSet<u64>,
+    hints: &Hints,
+    reference: Option<&str>,
+) -> Vec<String> {
     let place = match name.split_once(':') {
         Some((account, name)) => format!("--account {account} --{kind} {name}"),
         None => format!("--{kind} {name}"),
     };
 
+    let options = reference.map_or(Vec::new(), |text| {
+        vec!["--reference".to_owned(), text.to_owned()]
+    });
     let sequences = Vec::from_iter(sequences.iter().map(u64::to_string));
     let lists = sequences.chunks(SEQUENCES_MAX).map(|chunk| chunk.join(","));
     let commands = lists.map(|list| format!("erase {place} --sequence {list}"));
     commands
-        .map(|command| hints.command(&command, &[]))
+        .map(|command| hints.command_with(&command, &options))
         .collect()
 }

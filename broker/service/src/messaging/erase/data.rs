@@ -1,6 +1,7 @@
-//! Searches plugin state, timers and lookups for mentions. These do not name their events, and can
+//! Searches plugin state, timers, lookups and schedules for mentions. These have no origin, and can
 //! hold the data of several people, so an erasure only lists them.
 
+use millrace_model::base::row;
 use millrace_model::config::lookup::LookupTable;
 use millrace_model::messaging::erasure::{LeftReason, Leftover, PlaceKind};
 use millrace_model::messaging::state::{Entry, StateSelection};
@@ -8,6 +9,7 @@ use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::{GroupId, Query, Refusal, SubscriptionId, limit};
 
 use super::places::Place;
+use super::selection::refers_to;
 use super::{Erasure, Progress};
 use crate::ServiceError;
 
@@ -31,7 +33,8 @@ impl Erasure<'_> {
 
         let mentions = &self.selection.mentions;
         for (key, value) in &entries {
-            if mentions.are_in(key.as_bytes()) || mentions.are_in(&value.bytes) {
+            let has_event = refers_to(&self.position.held_ids, &value.bytes);
+            if has_event || mentions.are_in(key.as_bytes()) || mentions.are_in(&value.bytes) {
                 self.step.left.push(Leftover {
                     key: Some(key.clone()),
                     ..place.leftover(LeftReason::Mention, None)
@@ -79,6 +82,20 @@ impl Erasure<'_> {
             // The subscription has no cursor, and so no state.
             Err(ServiceError::Refused(Refusal::StalePlan(_))) => Ok(Vec::new()),
             entries => entries,
+        }
+    }
+
+    /// Reports a schedule that would go on publishing a mention.
+    pub(super) fn search_schedule(&mut self, place: &Place) {
+        let config = &self.catalog.schedules[&place.name].settings.config;
+        if !place.is_readable() {
+            self.step
+                .left
+                .push(place.leftover(LeftReason::NotSearched, None));
+        } else if self.selection.mentions.are_in(&row::encode_json(config)) {
+            self.step
+                .left
+                .push(place.leftover(LeftReason::Mention, None));
         }
     }
 

@@ -12,11 +12,12 @@ use millrace_model::{Origin, PayloadRef, Query, QueueId, Refusal, TopicId, Unava
 
 use super::places::{Access, Place};
 use super::position::{QueueStage, Stage};
-use super::selection::Finding;
+use super::selection::{Finding, refers_to};
 use super::{Erasure, Progress};
 use crate::ServiceError;
 use crate::limits::memory::truncate_to_response_limit;
 use crate::messaging::scan::{PAGE_ENTRIES, RETRIES_MAX};
+use crate::messaging::transactions::held_events;
 
 /// The maximum number of passes over the queues.
 const ROUNDS_MAX: u32 = 3;
@@ -56,7 +57,7 @@ impl Erasure<'_> {
             };
 
             from = last.sequence + 1;
-            let sources = sources.get_or_insert_with(|| self.sources());
+            let sources = sources.get_or_insert_with(|| self.sources(place));
             self.examine_page(place, &page, sources, &mut batch).await?;
             if self.is_over() {
                 break;
@@ -73,12 +74,23 @@ impl Erasure<'_> {
         })
     }
 
-    fn sources(&self) -> Sources {
+    /// Returns the topics whose events the request follows into a place.
+    fn sources(&self, place: &Place) -> Sources {
+        // A topic behind a topic retains nothing: its messages name the events of the first one.
+        let whole = self.messaging.context.full_catalog();
+        let account = self.messaging.context.account();
+        let named = Vec::from_iter(self.request.topics.iter().map(|name| name.full(account)));
+        let upstream = whole.upstream(named.iter());
+        let is_behind = place.is_behind_topic || place.is_selected;
+        let leads_to_place =
+            |topic: &Topic| is_behind && upstream.contains(&topic.name.full(account));
+
+        let follows_all = self.request.topics.is_empty();
         let topics = self.catalog.topics.values().map(|route| &route.topic);
         let is_source = |topic: &&Arc<Topic>| {
-            let selects_only_queues = self.request.topics.is_empty();
+            let is_by_content = !self.selection.is_by_sequence();
             self.selects_topic(&topic.name)
-                || (selects_only_queues && !self.selection.is_by_sequence())
+                || (is_by_content && (follows_all || leads_to_place(topic)))
         };
         topics
             .filter(is_source)
@@ -105,7 +117,8 @@ impl Erasure<'_> {
             });
         };
 
-        let has_content_test = !is_by_sequence || !self.selection.mentions.is_empty();
+        let has_texts = !self.selection.mentions.is_empty() || !self.position.held_ids.is_empty();
+        let has_content_test = !is_by_sequence || has_texts;
         let reads_events = place.is_readable() && has_content_test;
         let mut retries = 0;
         loop {
@@ -272,12 +285,25 @@ impl Erasure<'_> {
             finding = Finding::Left(LeftReason::Mention);
         }
 
+        if place.access == Access::Read(LeftReason::Transaction) && !self.selection.is_by_sequence()
+        {
+            for inner in held_events(event) {
+                if finding == Finding::Nothing {
+                    finding = self.selection.examine(message.sequence, &inner);
+                }
+            }
+        }
+
         let detail = message.detail.as_deref().unwrap_or_default();
+        let has_held_event =
+            || message.origin.is_none() && refers_to(&self.position.held_ids, event);
         match finding {
             Finding::Selected if !place.is_selected && !has_source => {
                 Finding::Left(LeftReason::Mention)
             }
-            Finding::Nothing if self.selection.mentions.are_in(detail.as_bytes()) => {
+            Finding::Nothing
+                if self.selection.mentions.are_in(detail.as_bytes()) || has_held_event() =>
+            {
                 Finding::Left(LeftReason::Mention)
             }
             finding => finding,

@@ -31,6 +31,8 @@ pub(super) struct Place {
     pub(super) access: Access,
     /// Whether the request selects in it, and does not only follow events there.
     pub(super) is_selected: bool,
+    /// Whether it gets the events that pass through a topic which the request names.
+    pub(super) is_behind_topic: bool,
 }
 
 /// What an erasure may do in a place.
@@ -54,6 +56,7 @@ impl Place {
             is_visible: false,
             access: Access::Trace(LeftReason::Forbidden),
             is_selected: false,
+            is_behind_topic: false,
         }
     }
 
@@ -85,6 +88,7 @@ impl Place {
             PlaceKind::Topic => Resource::Topic(name),
             PlaceKind::Queue => Resource::Queue(name),
             PlaceKind::Lookup => Resource::Lookup(name),
+            PlaceKind::Schedule => Resource::Schedule(name),
             PlaceKind::Parked | PlaceKind::State | PlaceKind::Timer => {
                 Resource::Subscription(name, self.part.as_deref().unwrap_or_default())
             }
@@ -195,8 +199,16 @@ impl Erasure<'_> {
         }
 
         let depths = depths(&self.catalog);
+        let reached = self
+            .request
+            .topics
+            .iter()
+            .flat_map(|topic| self.catalog.reachable(topic));
+        let chains = reached.flat_map(|queue| dead_letter_chain(&self.catalog, queue));
+        let behind_topics = BTreeSet::from_iter(chains.map(|queue| queue.id));
         for queue in self.catalog.queues.values() {
-            let place = self.queue_place(queue);
+            let mut place = self.queue_place(queue);
+            place.is_behind_topic = behind_topics.contains(&queue.id);
             if place.is_selected || self.follows_events() {
                 add_queue(&mut stages, queue, depths[&queue.name], &place);
             }
@@ -204,6 +216,7 @@ impl Erasure<'_> {
 
         self.add_foreign(&mut stages);
         self.add_lookups(&mut stages);
+        self.add_schedules(&mut stages);
 
         let waits = [Stage::AwaitParks, Stage::BeginRound, Stage::EndRound];
         stages.extend(waits.map(|stage| (stage, None)));
@@ -264,8 +277,9 @@ impl Erasure<'_> {
             let parked = self.for_erasing(place(PlaceKind::Parked), is_searched);
             stages.insert(Stage::Parked(MessageHolder::Parked(id)), Some(parked));
 
-            if is_selected && subscription.is_asynchronous() && !self.selection.mentions.is_empty()
-            {
+            let has_texts =
+                !self.selection.mentions.is_empty() || !self.position.held_ids.is_empty();
+            if is_selected && subscription.is_asynchronous() && has_texts {
                 let state = self.for_reading(place(PlaceKind::State), Action::Peek);
                 let timers = self.for_reading(place(PlaceKind::Timer), Action::Peek);
                 stages.insert(Stage::State(id), Some(state));
@@ -342,6 +356,20 @@ impl Erasure<'_> {
             if is_in_scope && !stored.is_secret() {
                 let stage = Stage::Lookup(stored.digest.clone(), name.to_string(), version.clone());
                 stages.insert(stage, Some(place));
+            }
+        }
+    }
+
+    fn add_schedules(&self, stages: &mut Stages) {
+        if self.selection.mentions.is_empty() || !self.follows_events() {
+            return;
+        }
+
+        for name in self.catalog.schedules.keys() {
+            let place = Place::new(PlaceKind::Schedule, name, GroupId::CATALOG, false);
+            let place = self.for_reading(place, Action::Get);
+            if self.request.is_account_wide() || place.is_readable() {
+                stages.insert(Stage::Schedule(name.to_string()), Some(place));
             }
         }
     }

@@ -32,6 +32,7 @@ pub(super) enum Stage {
     EndRound,
     /// The digest, name and version of a lookup.
     Lookup(String, String, String),
+    Schedule(String),
     End,
 }
 
@@ -53,6 +54,8 @@ pub(super) struct Position {
     pub(super) after_key: Option<String>,
     /// The selected events.
     pub(super) events: BTreeMap<TopicId, BTreeSet<u64>>,
+    /// The ids of those that a stateful plugin may have kept, as JSON escapes them.
+    pub(super) held_ids: BTreeSet<String>,
     /// The places of other accounts that selected or erased events were delivered to.
     pub(super) foreign: BTreeSet<MessageHolder>,
     /// The queues that got edited copies of such events before messages named their events.

@@ -3,14 +3,19 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
+use data_encoding::BASE64;
 use memchr::memmem::Finder;
 use millrace_model::Timestamp;
 use millrace_model::messaging::erasure::{ErasureRequest, LeftReason};
 
 use crate::messaging::search::Matcher;
 use crate::{Search, ServiceError};
+
+static BINARY_DATA: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""data_base64":"#));
+static ID: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#"id":"#));
 
 pub(super) struct Selection {
     matcher: Matcher,
@@ -50,7 +55,7 @@ impl Selection {
         let mentions = Mentions::new(&request.mentions);
         let reference = request.reference.as_deref().unwrap_or_default();
         if mentions.are_in(reference.as_bytes()) {
-            let detail = "the audit log keeps it, so it must not have a text of the selection";
+            let detail = "the audit log keeps the reference, so it must not have a selected text";
             return Err(ServiceError::problem("/reference", "invalid_value", detail));
         }
 
@@ -119,12 +124,48 @@ impl Mentions {
         self.0.is_empty()
     }
 
-    pub(super) fn are_in(&self, data: &[u8]) -> bool {
+    /// Whether a text, or the binary data of the event that it is, has any of them.
+    pub(super) fn are_in(&self, text: &[u8]) -> bool {
+        if self.is_empty() {
+            return false;
+        }
+
+        let encoded = values_after(&BINARY_DATA, text, b"\"");
+        let mut binaries = encoded.filter_map(|value| BASE64.decode(value).ok());
+        self.are_in_bytes(text) || binaries.any(|data| self.are_in_bytes(&data))
+    }
+
+    fn are_in_bytes(&self, data: &[u8]) -> bool {
         self.0.iter().any(|finder| {
             let mut starts = finder.find_iter(data);
             starts.any(|start| stands_alone(data, start..start + finder.needle().len()))
         })
     }
+}
+
+/// Whether JSON has one of `ids` in a member such as `id` or `originalid`. That is how the state and
+/// the outputs of a window refer to their events. The id of a piece has a suffix after `#`.
+pub(super) fn refers_to(ids: &BTreeSet<String>, json: &[u8]) -> bool {
+    if ids.is_empty() {
+        return false;
+    }
+    let values = values_after(&ID, json, b"\"").chain(values_after(&ID, json, b"\"#"));
+    values
+        .filter_map(|value| std::str::from_utf8(value).ok())
+        .any(|id| ids.contains(id))
+}
+
+/// Returns what follows each match of `prefix`, up to the first of the bytes `ends`.
+fn values_after<'a>(
+    prefix: &'a Finder<'static>,
+    json: &'a [u8],
+    ends: &'a [u8],
+) -> impl Iterator<Item = &'a [u8]> {
+    prefix.find_iter(json).filter_map(move |start| {
+        let rest = json[start + prefix.needle().len()..].trim_ascii_start();
+        let value = rest.strip_prefix(b"\"")?;
+        value.split(|byte| ends.contains(byte)).next()
+    })
 }
 
 /// Escapes all characters outside of ASCII, as Python's JSON does by default.
@@ -171,6 +212,19 @@ mod tests {
         assert!(!mentions("ann@example.com", "joann@example.com"));
         assert!(mentions("ann@example.com", r"To:\nann@example.com"));
         assert!(mentions("ann@example.com", r"\u003cann@example.com\u003e"));
+    }
+
+    #[test]
+    fn a_mention_for_an_erasure_is_found_in_binary_data() {
+        let data = BASE64.encode(b"\x00 ann@example.com \xff");
+        assert!(mentions(
+            "ann@example.com",
+            &format!(r#"{{"data_base64": "{data}"}}"#)
+        ));
+        assert!(!mentions(
+            "bob@example.com",
+            &format!(r#"{{"data_base64": "{data}"}}"#)
+        ));
     }
 
     #[test]

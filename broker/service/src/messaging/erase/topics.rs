@@ -1,20 +1,25 @@
 //! Finds the selected events of a topic, and erases them.
 
+use bytes::Bytes;
 use millrace_model::catalog::Topic;
 use millrace_model::log::command::EraseEvents;
 use millrace_model::log::query::{EventsWanted, MessageHolder, RetainedEventRef};
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::messaging::erasure::{EVENTS_MAX, ErasedCounts, LeftReason};
-use millrace_model::{Decisions, Query, limit};
+use millrace_model::{Decisions, Event, Query, limit};
 
 use super::places::Place;
 use super::selection::Finding;
 use super::{Erasure, Progress};
 use crate::ServiceError;
 use crate::base::lookup;
+use crate::messaging::plugin_state::is_stateful;
 
 /// Selecting more than one in this many of a topic's events needs a second consent.
 const BROAD_DIVISOR: u64 = 10;
+
+/// The most ids that a position lists.
+const HELD_IDS_MAX: usize = 5_000;
 
 impl Erasure<'_> {
     /// Examines the next page of a topic.
@@ -40,6 +45,11 @@ impl Erasure<'_> {
             .read_with_erased(&topic, wanted, limit::PAGE_ITEMS_MAX);
         let page = page.await?;
 
+        let has_state = self.has_stateful_subscription(&topic);
+        if topic.settings.config.retention_bytes == 0 {
+            self.step.unretained_topics.insert(topic.name.to_string());
+        }
+
         let mut next = page.next;
         let mut selected_or_erased = Vec::new();
         for (event, text) in &page.items {
@@ -55,7 +65,12 @@ impl Erasure<'_> {
 
             match self.selection.examine(event.sequence, text) {
                 Finding::Nothing => {}
-                Finding::Selected => selected_or_erased.push(*event),
+                Finding::Selected => {
+                    selected_or_erased.push(*event);
+                    if has_state {
+                        self.note_held(place, text);
+                    }
+                }
                 Finding::Left(reason) => {
                     self.step
                         .left
@@ -71,6 +86,33 @@ impl Erasure<'_> {
         };
         self.position.from = last + 1;
         Ok(Progress::Unfinished)
+    }
+
+    fn has_stateful_subscription(&self, topic: &Topic) -> bool {
+        let mut subscriptions = self.catalog.topics[&topic.name].asynchronous_subscriptions();
+        subscriptions.any(|subscription| {
+            let config = &subscription.settings.config;
+            config.canary.is_some() || is_stateful(&self.catalog, config.stages())
+        })
+    }
+
+    /// Notes the id of an event that a plugin may have kept. Its later outputs have no origin.
+    fn note_held(&mut self, place: &Place, stored: &Bytes) {
+        let Ok(event) = Event::from_stored(stored.clone()) else {
+            return;
+        };
+        if self.position.held_ids.len() >= HELD_IDS_MAX {
+            self.step
+                .left
+                .push(place.leftover(LeftReason::TooManyHeld, None));
+            return;
+        }
+
+        let quoted = serde_json::Value::from(event.id.as_str()).to_string();
+        self.position
+            .held_ids
+            .insert(quoted[1..quoted.len() - 1].to_owned());
+        self.step.held_ids.insert(event.id);
     }
 
     /// Adds the selected events to the position, and notes where they and the erased ones went.

@@ -316,8 +316,42 @@ impl Rollout<'_> {
             if !task.lookups.iter().all(may_use) {
                 task.report.printed = Printed::default();
             }
+            if catalog.has(Feature::Erasure) {
+                self.forget_erased(target.topic, &mut task.report).await?;
+            }
         }
         Ok(nodes)
+    }
+
+    /// Removes from a report what it quotes of events that were erased since.
+    async fn forget_erased(
+        self,
+        topic: &str,
+        report: &mut BacktestReport,
+    ) -> Result<(), ServiceError> {
+        let failures = [&mut report.newly_failing, &mut report.newly_passing];
+        let mut reasons = Vec::from_iter(failures.into_iter().flat_map(|all| &mut all.reasons));
+        let edited = report.edited.examples.iter().map(|edit| edit.sequence);
+        let failed = reasons
+            .iter()
+            .flat_map(|reason| reason.examples.iter().copied());
+        let sequences = Vec::from_iter(edited.chain(failed));
+
+        let erased = self.messaging().erased_among(topic, sequences).await?;
+        for reason in &mut reasons {
+            if reason
+                .examples
+                .iter()
+                .any(|sequence| erased.contains(sequence))
+            {
+                "(not shown, because an event was erased)".clone_into(&mut reason.detail);
+            }
+        }
+        report
+            .edited
+            .examples
+            .retain(|edit| !erased.contains(&edit.sequence));
+        Ok(())
     }
 
     /// Authorizes access to backtests. Reports quote events, so this includes `topic:peek`.
