@@ -4,9 +4,9 @@ import ts from 'typescript'
 const index = `${process.argv[2]}/src/index.ts`
 const program = ts.createProgram([index], {
   strict: true,
-  target: ts.ScriptTarget.ES2023,
+  target: ts.ScriptTarget.ES2025,
   module: ts.ModuleKind.NodeNext,
-  lib: ['lib.es2023.d.ts'],
+  lib: ['lib.es2025.d.ts'],
   types: ['node'],
 })
 const checker = program.getTypeChecker()

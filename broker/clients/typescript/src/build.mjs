@@ -11,13 +11,14 @@ const require = createRequire(import.meta.url)
 
 /** @param {string[]} flags */
 function compile(...flags) {
-  const tsc = require.resolve('typescript/bin/tsc')
+  // This is TypeScript 7. The name `typescript` has version 6, whose API typescript-eslint needs.
+  const tsc = 'node_modules/@typescript/native/bin/tsc'
   execFileSync(process.execPath, [tsc, ...flags], { stdio: 'inherit' })
 }
 
 // `npm install FOLDER` runs this script, but does not install the folder's own tools. The flags
 // override what that outer npm passes on in the environment.
-if (!existsSync('node_modules/typescript')) {
+if (!existsSync('node_modules/@typescript/native')) {
   const flags = '--prefix . --global=false --include=dev --ignore-scripts --no-audit --no-fund'
   execSync(`npm ci ${flags}`, { stdio: ['ignore', 'ignore', 'inherit'] })
 }

@@ -1,12 +1,12 @@
 // An application that check.mjs bundles. It prints its event's trace, and the name of an error.
 
 import { trace } from '@opentelemetry/api'
-import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base'
+import { TracerProvider } from '@opentelemetry/sdk-trace'
 import { Client, Reject } from 'millrace'
 import required from './required.cjs'
 
 async function main() {
-  trace.setGlobalTracerProvider(new BasicTracerProvider())
+  trace.setGlobalTracerProvider(new TracerProvider())
   const client = new Client()
   await client.request('PUT', '/v1/queues/bundled', { body: {} })
   const queue = client.queue('bundled')
