@@ -149,7 +149,7 @@ test('a binary file is imported as bytes, by the build and by Node.js', async ()
   const { root, run } = await project({ 'index.js': index, 'a.bin': Buffer.of(0, 255) });
   assert.deepEqual(await run(), [0, 255]);
 
-  const { source } = await load(pathToFileURL(join(root, 'a.bin')).href, {}, assert.fail);
+  const { source } = load(pathToFileURL(join(root, 'a.bin')).href, {}, assert.fail);
   const { default: bytes } = await import(`data:text/javascript,${encodeURIComponent(source)}`);
   assert.deepEqual(bytes, Uint8Array.of(0, 255));
 });

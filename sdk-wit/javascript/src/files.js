@@ -1,5 +1,5 @@
 // Says which imported files are binary, for the build and, as a module hook, for Node.js.
-import { readFile } from 'node:fs/promises';
+import { readFileSync } from 'node:fs';
 
 /** Whether a file has an extension that means neither code nor JSON. */
 export const isDataFile = (/** @type {string} */ path) =>
@@ -7,15 +7,15 @@ export const isDataFile = (/** @type {string} */ path) =>
 
 /**
  * Loads a data file as the build does: `.txt` as a string, and any other as a `Uint8Array`.
- * @param {string} url
- * @param {object} context
- * @param {(url: string, context: object) => Promise<object>} loadAsUsual
+ * @type {import('node:module').LoadHookSync}
  */
-export async function load(url, context, loadAsUsual) {
+export function load(url, context, loadAsUsual) {
   const file = new URL(url);
-  if (file.protocol !== 'file:' || !isDataFile(file.pathname)) return loadAsUsual(url, context);
+  const isData = file.protocol === 'file:' && isDataFile(file.pathname);
+  // `require` has its own loaders for other extensions.
+  if (!isData || context.conditions?.includes('require')) return loadAsUsual(url, context);
 
-  const content = await readFile(file);
+  const content = readFileSync(file);
   const value = file.pathname.endsWith('.txt')
     ? JSON.stringify(content.toString())
     : `new Uint8Array(Buffer.from('${content.toString('base64')}', 'base64'))`;

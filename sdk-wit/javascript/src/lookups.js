@@ -1,6 +1,5 @@
 // Converts between a plugin's values and the `lookups` interface. A value of the wrong type must
 // throw here, since it would crash the engine later.
-/// <reference lib="es2024.string" />
 import { numberText } from './digits.js';
 import { read } from './json.js';
 

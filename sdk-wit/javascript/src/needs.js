@@ -22,7 +22,7 @@ export function needsOf(plugin, whole, isAsync) {
   const mayAwait = isAsync || plugin.files.some((file) => isOwn(file) && PROMISES.test(file.code));
 
   const polyfills = Object.keys(POLYFILLS).filter((name) =>
-    POLYFILLS[/** @type {keyof POLYFILLS} */ (name)].test(plugin.code),
+    POLYFILLS[/** @type {keyof typeof POLYFILLS} */ (name)].test(plugin.code),
   );
   // Packages look for it while they load, and may be imported before it.
   if (globals.showsIntl) polyfills.push('./visible-intl.js');

@@ -1,6 +1,5 @@
 // Converts a plugin's results to the WIT types. A value of the wrong type must throw here, since it
 // would crash the engine later.
-/// <reference lib="es2024.string" />
 import { numberText } from './digits.js';
 import { Document } from './document.js';
 import { written } from './json.js';

@@ -1,5 +1,5 @@
 // Lets tests in Node.js import binary files: node --import millrace-plugin/register --test
-import module from 'node:module';
+import { registerHooks } from 'node:module';
+import { load } from './files.js';
 
-// Node.js has this function from 20.6 on. Plugins without such files also work before that.
-module.register?.('./files.js', import.meta.url);
+registerHooks({ load });

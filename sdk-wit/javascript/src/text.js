@@ -1,5 +1,4 @@
 // TextEncoder and TextDecoder for the engine of plugins, which has neither.
-/// <reference lib="es2024.string" />
 import { toByteString, utf8 } from './utf8.js';
 
 /**

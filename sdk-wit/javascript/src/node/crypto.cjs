@@ -163,7 +163,8 @@ function randomBytes(size, callback) {
 
 /** @type {(buffer: unknown, offset?: number, size?: number) => unknown} */
 function randomFillSync(buffer, offset = 0, size = Infinity) {
-  crypto.getRandomValues(toBuffer(buffer).subarray(offset, offset + size));
+  const bytes = /** @type {Buffer<ArrayBuffer>} */ (toBuffer(buffer));
+  crypto.getRandomValues(bytes.subarray(offset, offset + size));
   return buffer;
 }
 
