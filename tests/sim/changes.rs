@@ -216,7 +216,7 @@ impl Client {
     }
 
     /// Reads a whole queue, page by page.
-    async fn event_ids(&self, queue: &Queue) -> Result<Vec<String>, ServiceError> {
+    pub(crate) async fn event_ids(&self, queue: &Queue) -> Result<Vec<String>, ServiceError> {
         let mut ids = Vec::new();
         let mut after = 0;
         loop {

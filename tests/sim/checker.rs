@@ -13,6 +13,7 @@ pub(crate) fn is_settled(scene: &SimulationState) -> bool {
     if scene.left.get() != Some(0)
         || scene.change.borrow().is_some()
         || scene.changed.borrow().is_open
+        || scene.people.borrow().is_open
         || scene.linked.borrow().is_open
     {
         return false;

@@ -33,6 +33,8 @@ mod counter;
 #[cfg(simulation)]
 mod endpoint;
 #[cfg(simulation)]
+mod erasures;
+#[cfg(simulation)]
 mod finite;
 #[cfg(simulation)]
 mod flow;
@@ -72,6 +74,8 @@ mod run;
 mod scene;
 #[cfg(simulation)]
 mod schedules;
+#[cfg(simulation)]
+mod scrubs;
 #[cfg(simulation)]
 mod service;
 #[cfg(simulation)]

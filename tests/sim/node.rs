@@ -137,6 +137,8 @@ pub(crate) async fn run(scene: Rc<SimulationState>, node: u64) {
         tokio::task::spawn_local(client().use_link()),
         tokio::task::spawn_local(client().use_changes()),
         tokio::task::spawn_local(client().use_flow_control()),
+        tokio::task::spawn_local(client().use_scrubs()),
+        tokio::task::spawn_local(client().use_people()),
     ];
 
     let (jobs, pushes) = supervise(&service);

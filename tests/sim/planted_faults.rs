@@ -93,6 +93,8 @@ pub(crate) enum Plant {
     Retry,
     /// A publish ignores the side of a change that its event has drawn.
     Mixture,
+    /// An erasure reports success, and deletes nothing.
+    Unerased,
     /// A link's target drops an event that it confirms.
     Link,
     /// A link's target stores an event before earlier ones.
@@ -182,6 +184,7 @@ impl Plant {
             Self::Repair,
             Self::Retry,
             Self::Mixture,
+            Self::Unerased,
             Self::Link,
             Self::Crossed,
         ];

@@ -101,7 +101,7 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     let (took, figures) = (began.elapsed(), scene.history.figures());
     let simulated = sim.elapsed().as_secs_f64();
     println!(
-        "seed {seed}: {}, {nodes} nodes, {groups} groups, {} published, {} acknowledged, {} found, {} lost, {} delivered again, {} faults, {} moves, {} dissolved, {simulated:.1} s simulated in {:.2} s, trace {:016x}",
+        "seed {seed}: {}, {nodes} nodes, {groups} groups, {} published, {} acknowledged, {} found, {} lost, {} delivered again, {} faults, {} moves, {} dissolved, {} erased, {} scrubbed, {simulated:.1} s simulated in {:.2} s, trace {:016x}",
         if wrong.is_empty() { "passed" } else { "FAILED" },
         figures.published,
         figures.acknowledged,
@@ -111,6 +111,8 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
         nemesis.faults,
         scene.moved(),
         scene.growth.borrow().dissolved,
+        scene.people.borrow().erased.len(),
+        scene.scrubbing.borrow().finished.len(),
         took.as_secs_f64(),
         scene.trace(),
     );
@@ -152,6 +154,11 @@ fn choose_workload(scene: &SimulationState, seed: u64, plant: Option<Plant>, gro
         None => seed % 4 == 3 || seed % 8 == 6,
         Some(plant) => plant == Plant::Mixture,
     };
+    scene.people.borrow_mut().is_open = match plant {
+        None => !seed.is_multiple_of(3),
+        Some(plant) => plant == Plant::Unerased,
+    };
+    scene.scrubbing.borrow_mut().is_on = plant.is_none() && !seed.is_multiple_of(5);
     simulation::DELETES_GROUPS_EARLY.store(plant == Some(Plant::Dissolve), Ordering::Relaxed);
     simulation::IGNORES_FENCES.store(plant == Some(Plant::Fence), Ordering::Relaxed);
 }

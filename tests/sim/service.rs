@@ -96,6 +96,10 @@ impl Router for Plugins {
             let plans = crate::changes::plan(&request);
             return Box::pin(async { Ok(plans) });
         }
+        if request.route.topic.name.as_str() == crate::erasures::PEOPLE {
+            let plans = crate::erasures::plan(&request);
+            return Box::pin(async { Ok(plans) });
+        }
         if let PlanScope::Follow(subscription) | PlanScope::Repeat(subscription) = &request.scope {
             let subscription = Arc::clone(subscription);
             return Box::pin(counter::plan(request, subscription));
@@ -141,7 +145,7 @@ impl Router for Plugins {
     }
 
     fn trial(&self, _: TrialRequest) -> BoxFuture<'_, Result<TrialRun, PlanError>> {
-        Box::pin(async { Ok(Vec::new()) })
+        Box::pin(async { Ok(TrialRun::default()) })
     }
 
     fn loading(&self, _: &Catalog) -> Vec<String> {

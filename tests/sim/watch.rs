@@ -36,6 +36,7 @@ impl Client {
             if Instant::now() >= audit_at || self.scene.left.get() == Some(0) {
                 audit_at = Instant::now() + Duration::from_millis(below(AUDIT_MS));
                 self.audit().await;
+                self.search_log();
             }
         }
     }
@@ -172,6 +173,7 @@ impl Client {
             left += self.behind(asynchronous).await?;
         }
         left += self.uncorrected().await?;
+        left += self.unscrubbed();
 
         // Damage must be repaired, and no crash may be mistaken for an older copy of a disk.
         let health = self.cluster.status().health;
