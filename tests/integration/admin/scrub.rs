@@ -352,10 +352,11 @@ fn with_a_deadline_each_node_becomes_clean_or_the_alarm_fires() {
     delete_planted(&client);
     let deleted_at = SystemTime::now();
     let seconds = deleted_at.duration_since(SystemTime::UNIX_EPOCH).unwrap();
+    let running = [cluster.client(1), cluster.client(2)];
     for node in [1, 2] {
         let series = format!("millrace_node_clean_as_of_seconds{{node=\"{node}\"}}");
         let is_later = |as_of: &f64| *as_of > seconds.as_secs_f64();
-        awaited(&series, TIMEOUT, || gauge(&client, &series), is_later);
+        awaited(&series, TIMEOUT, || gauge(&running, &series), is_later);
         assert_scrubbed(cluster.node(node).data(), &markers, deleted_at);
     }
 
@@ -373,8 +374,10 @@ fn with_a_deadline_each_node_becomes_clean_or_the_alarm_fires() {
     assert_kept(&client);
 }
 
-fn gauge(client: &Client, series: &str) -> f64 {
-    let metrics = client.get("/metrics/objects?kind=node").text();
+/// Only the leader of the catalog exports the series of nodes, so all are scraped.
+fn gauge(clients: &[Client], series: &str) -> f64 {
+    let scrape = |client: &Client| client.get("/metrics/objects?kind=node").text();
+    let metrics = String::from_iter(clients.iter().map(scrape));
     let value = metrics.lines().find_map(|line| line.strip_prefix(series));
     value.map_or(0.0, |value| value.trim().parse().unwrap())
 }
