@@ -15,7 +15,7 @@ concurrency:
 
 env:
   # The `rust-version` of Cargo.toml. A newer clippy has more lints.
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   lint:

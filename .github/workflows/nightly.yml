@@ -30,7 +30,7 @@ jobs:
       matrix:
         share: ${{ fromJSON(needs.shares.outputs.all) }}
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The crash tests mount disks and create network namespaces.
       options: --privileged --init --shm-size 6g
     env:
@@ -46,7 +46,7 @@ jobs:
       - run: rustup component add clippy rustfmt
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         if: contains(matrix.share, 'terraform') || contains(matrix.share, 'jq-cases') || contains(matrix.share, 'macos')
       - uses: Swatinem/rust-cache@v2
@@ -68,7 +68,7 @@ jobs:
           - host: macos-15
             tests: --test binary --test integration the_readme_example_runs
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
@@ -79,7 +79,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal

@@ -166,7 +166,7 @@ impl Sender {
         remaining: Arc<AtomicU64>,
         on_sent: Arc<dyn Fn(u64) + Send + Sync>,
     ) -> Result<Tally> {
-        let claim = || remaining.fetch_update(Relaxed, Relaxed, |count| count.checked_sub(1));
+        let claim = || remaining.try_update(Relaxed, Relaxed, |count| count.checked_sub(1));
         while claim().is_ok() && self.send_once(Some(Instant::now())).await {
             on_sent(self.events);
         }

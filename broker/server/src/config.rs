@@ -286,7 +286,9 @@ impl Config {
             layers = layers.merge(file::SettingsFile::read(file)?);
         }
         let layers = layers.merge(Serialized::defaults(args.given()?));
-        let mut config: Self = home::expand(layers)?.extract().map_err(describe)?;
+        let mut config: Self = home::expand(layers)?
+            .extract()
+            .map_err(|error| describe(&error))?;
         config
             .format_version_max
             .take_if(|max| *max == FIRST_RELEASE_FORMAT_MAX);
@@ -434,11 +436,12 @@ fn is_origin(text: &str) -> bool {
 }
 
 /// Names the file and the setting that are wrong, and what would be right.
-fn describe(error: figment::Error) -> Usage {
-    let source = error.metadata.and_then(|metadata| metadata.source);
+fn describe(error: &figment::Error) -> Usage {
+    let origin = error.origins().first();
+    let source = origin.and_then(|origin| origin.metadata.source.as_ref());
     let file = source.map_or_else(String::new, |source| format!("{source}: "));
     let key = error.path.join(".");
-    Usage::new(match error.kind {
+    Usage::new(match &error.kind {
         Kind::UnknownField(key, known) => {
             format!(
                 "{file}unknown setting {key:?}; expected one of {}",

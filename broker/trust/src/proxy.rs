@@ -61,7 +61,7 @@ impl Proxy {
             url => (Matcher::builder().all(checked(url)?), except.to_owned()),
         };
         Ok(Self(Some(Arc::new(
-            matcher.no(exceptions(&except)).build(),
+            matcher.no(exceptions(&except)).build_lossy(),
         ))))
     }
 

@@ -11,16 +11,20 @@ pub fn millrace() -> PathBuf {
     if let Some(named) = std::env::var_os("MILLRACE_BIN") {
         return PathBuf::from(named);
     }
-    // target/<profile>/deps/<test binary>
-    let test = std::env::current_exe().expect("a process knows its own binary");
-    let profile = test.ancestors().nth(2).expect("two folders above a test");
-    let binary = profile.join("millrace");
+    let binary = profile_folder().join("millrace");
     assert!(
         binary.is_file(),
         "no {}: run `cargo build` first, or set MILLRACE_BIN",
         binary.display()
     );
     binary
+}
+
+/// The folder `target/PROFILE`, for the test binary in `target/PROFILE/build/PACKAGE/HASH/out`.
+pub(crate) fn profile_folder() -> PathBuf {
+    let test = std::env::current_exe().expect("a process knows its own binary");
+    let profile = test.ancestors().nth(5).expect("five folders above a test");
+    profile.to_owned()
 }
 
 /// The root of the repository.

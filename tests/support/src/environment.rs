@@ -28,10 +28,10 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// The folder `target`, for the test binary in `target/PROFILE/deps`.
+/// The folder `target`.
 fn target_folder() -> String {
-    let test = env::current_exe().expect("a process knows its own binary");
-    let target = test.ancestors().nth(3).expect("three folders above a test");
+    let profile = crate::binary::profile_folder();
+    let target = profile.parent().expect("a folder above the profile's");
     target.display().to_string()
 }
 

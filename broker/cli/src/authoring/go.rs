@@ -83,7 +83,14 @@ fn component_of(mut module: Vec<u8>) -> Result<Vec<u8>> {
     let mut resolve = Resolve::default();
     let package = resolve.push_str("plugin.wit", WIT)?;
     let world = resolve.select_world(&[package], Some(world_name))?;
-    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)?;
+    let has_canonical_names = false;
+    embed_component_metadata(
+        &mut module,
+        &resolve,
+        world,
+        StringEncoding::UTF8,
+        has_canonical_names,
+    )?;
 
     let failed = || format!("cannot make a {world_name} plugin of the module that Go built");
     ComponentEncoder::default()

@@ -108,7 +108,7 @@ fn encode_hello(hello: &Hello) -> Bytes {
     body.put_slice(&MAGIC);
     body.put_u16_le(hello.versions.oldest().0);
     body.put_u16_le(hello.versions.max.0);
-    let rest = postcard::to_stdvec(hello).expect("a hello has a binary form");
+    let rest = postcard::to_vec(hello).expect("a hello has a binary form");
     body.put_slice(&rest);
     body.freeze()
 }
@@ -155,7 +155,7 @@ fn check_versions(
 
 /// Encodes the response to an accepted hello.
 pub(crate) fn encode_welcome(welcome: &Welcome) -> Bytes {
-    let body = postcard::to_stdvec(welcome);
+    let body = postcard::to_vec(welcome);
     body.expect("answers have a binary form").into()
 }
 

@@ -112,7 +112,7 @@ impl From<WireVote> for Vote {
 pub(crate) fn head<T: Serialize>(head: &T) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_u32_le(0);
-    let head = postcard::to_stdvec(head).expect("messages have a binary form");
+    let head = postcard::to_vec(head).expect("messages have a binary form");
     bytes.put_slice(&head);
     let length = u32::try_from(head.len()).expect("a head is far below 4 GiB");
     bytes[..4].copy_from_slice(&length.to_le_bytes());

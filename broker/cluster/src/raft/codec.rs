@@ -36,7 +36,7 @@ struct MembershipRecord {
 }
 
 fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("records have a binary form, and a vector takes every write")
+    postcard::to_vec(value).expect("records have a binary form, and a vector takes every write")
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {

@@ -61,7 +61,7 @@ struct Waiting {
 
 impl PendingCommand {
     fn new(proposal: &Proposal, deadline: Instant) -> Self {
-        let command = postcard::to_stdvec(&proposal.command).expect("commands have a binary form");
+        let command = postcard::to_vec(&proposal.command).expect("commands have a binary form");
         let mut parts = Vec::with_capacity(1 + proposal.payloads.len());
         parts.push(command.into());
         parts.extend_from_slice(&proposal.payloads);

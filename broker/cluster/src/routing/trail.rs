@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     fn transmitted<T: Serialize + DeserializeOwned>(sent: &T) -> T {
-        let bytes = postcard::to_stdvec(sent).expect("bytes");
+        let bytes = postcard::to_vec(sent).expect("bytes");
         postcard::from_bytes(&bytes).expect("the same form")
     }
 

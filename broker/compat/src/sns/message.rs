@@ -166,7 +166,7 @@ fn sequence(now_ms: u64) -> String {
     static LAST: AtomicU64 = AtomicU64::new(0);
     let floor = now_ms * SEQUENCES_PER_MS;
     let next = |last: u64| floor.max(last + 1);
-    let (Ok(last) | Err(last)) = LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| {
+    let (Ok(last) | Err(last)) = LAST.try_update(Ordering::Relaxed, Ordering::Relaxed, |last| {
         Some(next(last))
     });
     let number = next(last);

@@ -8,6 +8,9 @@
 //! Commands, rows and the items of their lists ([`list`]) can grow. A nested struct has no length
 //! of its own and cannot grow: append the new field to the outer struct instead.
 
+use std::convert::Infallible;
+
+use postcard::UnexpectedEnd;
 use postcard::de_flavors::Flavor;
 use serde::de::Error as _;
 use serde::ser::Error as _;
@@ -59,9 +62,11 @@ impl Buffer {
 
 impl postcard::ser_flavors::Flavor for &mut Buffer {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         match self.short.get_mut(self.used) {
             Some(free) => {
                 *free = byte;
@@ -73,7 +78,7 @@ impl postcard::ser_flavors::Flavor for &mut Buffer {
     }
 
     #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         // Most numbers take one byte, which is not worth a call of memcpy.
         if let [byte] = bytes {
             return self.try_push(*byte);
@@ -88,7 +93,7 @@ impl postcard::ser_flavors::Flavor for &mut Buffer {
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }
@@ -117,28 +122,29 @@ struct Fields<'de> {
 
 impl<'de> Flavor<'de> for Fields<'de> {
     type Remainder = &'de [u8];
-    type Source = &'de [u8];
+    type PopError = UnexpectedEnd;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn pop(&mut self) -> postcard::Result<u8> {
+    fn pop(&mut self) -> Result<u8, UnexpectedEnd> {
         if let Some((byte, left)) = self.left.split_first() {
             self.left = left;
             return Ok(*byte);
         }
         self.missing += 1;
         if self.missing > MISSING_BYTES_MAX {
-            return Err(postcard::Error::DeserializeUnexpectedEnd);
+            return Err(UnexpectedEnd);
         }
         Ok(0)
     }
 
     #[inline]
-    fn try_take_n(&mut self, count: usize) -> postcard::Result<&'de [u8]> {
+    fn try_take_n(&mut self, count: usize) -> Result<&'de [u8], UnexpectedEnd> {
         let taken = self.left.split_off(..count);
-        taken.ok_or(postcard::Error::DeserializeUnexpectedEnd)
+        taken.ok_or(UnexpectedEnd)
     }
 
-    fn finalize(self) -> postcard::Result<&'de [u8]> {
+    fn finalize(self) -> Result<&'de [u8], Infallible> {
         Ok(self.left)
     }
 }
@@ -259,7 +265,9 @@ mod tests {
         due: Option<u64>,
     }
 
-    fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> postcard::Result<T> {
+    type ReadError = postcard::DeserializerError<UnexpectedEnd, Infallible>;
+
+    fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, ReadError> {
         postcard::from_bytes(bytes).map(|Extensible(value)| value)
     }
 
@@ -269,7 +277,7 @@ mod tests {
             id: 300,
             items: vec![7, 8],
         };
-        let bytes = postcard::to_stdvec(&Extensible(&first)).expect("a form");
+        let bytes = postcard::to_vec(&Extensible(&first)).expect("a form");
         let second = Second {
             id: 300,
             items: vec![(7, None), (8, None)],
@@ -288,7 +296,7 @@ mod tests {
             name: "n".repeat(SHORT_BYTES),
             due: Some(1),
         };
-        let bytes = postcard::to_stdvec(&Extensible(&second)).expect("a form");
+        let bytes = postcard::to_vec(&Extensible(&second)).expect("a form");
         assert!(read::<First>(&bytes).is_err());
         for cut in 0..bytes.len() {
             assert!(read::<Second>(&bytes[..cut]).is_err(), "cut at {cut}");
@@ -299,7 +307,7 @@ mod tests {
     #[test]
     fn a_length_that_lies_ends() {
         // A huge list length, followed by no items.
-        let bytes = postcard::to_stdvec(&Extensible((1_u64, u64::MAX >> 1))).expect("a form");
+        let bytes = postcard::to_vec(&Extensible((1_u64, u64::MAX >> 1))).expect("a form");
         assert!(read::<First>(&bytes).is_err());
     }
 }

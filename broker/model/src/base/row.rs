@@ -17,9 +17,9 @@ const ROW_BYTES: usize = 64;
 /// The binary form of a row. Inverse of [`decode`]. Serde attributes must not skip fields.
 #[must_use]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    let row = Vec::with_capacity(ROW_BYTES);
-    postcard::to_extend(&Extensible(value), row)
-        .expect("rows have a binary form, and memory takes every write")
+    let mut row = Vec::with_capacity(ROW_BYTES);
+    append(&mut row, &Extensible(value));
+    row
 }
 
 /// Reads the binary form of a row that holds `what`.
@@ -39,8 +39,7 @@ pub fn decode<T: DeserializeOwned>(what: &str, row: &[u8]) -> Result<T, Fault> {
 /// Appends one item to a row that consists of several. Inverse of [`take`]. Items cannot gain
 /// fields.
 pub fn append<T: Serialize>(row: &mut Vec<u8>, item: &T) {
-    *row = postcard::to_extend(item, std::mem::take(row))
-        .expect("rows have a binary form, and memory takes every write");
+    postcard::to_extend(item, row).expect("rows have a binary form, and memory takes every write");
 }
 
 /// Reads the next item of a row that holds `what`, and advances `row` past it.

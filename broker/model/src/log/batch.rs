@@ -45,7 +45,7 @@ impl Proposal {
     /// The size in a batch, in bytes: the encoded command and its payloads.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let encoded = postcard::experimental::serialized_size(&Extensible(Written::of(self)));
+        let encoded = postcard::serialized_size(&Extensible(Written::of(self)));
         let encoded = encoded.expect("commands have a binary form");
         encoded + self.payloads.iter().map(Bytes::len).sum::<usize>()
     }
@@ -99,8 +99,8 @@ impl Batch {
             at,
             items: Items(proposals.clone()),
         };
-        let header = postcard::to_extend(&header, body);
-        let mut body = header.expect("commands have a binary form, and memory takes every write");
+        postcard::to_extend(&header, &mut body)
+            .expect("commands have a binary form, and memory takes every write");
         let header_len = length(body.len() - size_of::<u32>());
         body[..size_of::<u32>()].copy_from_slice(&header_len.to_le_bytes());
         let payloads = proposals.flat_map(|proposal| &proposal.payloads);

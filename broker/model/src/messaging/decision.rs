@@ -446,7 +446,7 @@ mod tests {
             (rewritten, &[3, 9, 1, 7, 1, 0, 0, 0, 0, 2, 5, 1, 6, 8, 0]),
         ] {
             let (decision, bytes) = (decision(edited), [&[1, 0, 1, 0, 3], bytes, &[0]].concat());
-            assert_eq!(postcard::to_stdvec(&decision).as_ref(), Ok(&bytes));
+            assert_eq!(postcard::to_vec(&decision).as_ref(), Ok(&bytes));
             assert_eq!(postcard::from_bytes(&bytes), Ok(decision));
         }
     }

@@ -149,7 +149,7 @@ mod tests {
                 origin,
             };
             let bytes = [&[1, 3], rest].concat();
-            assert_eq!(postcard::to_stdvec(&marks).as_ref(), Ok(&bytes));
+            assert_eq!(postcard::to_vec(&marks).as_ref(), Ok(&bytes));
             assert_eq!(postcard::from_bytes(&bytes), Ok(marks));
         }
     }

@@ -108,7 +108,7 @@ mod tests {
     use crate::{EntryMetadata, Lane};
 
     fn bytes(value: &impl Serialize) -> Vec<u8> {
-        postcard::to_stdvec(value).expect("encodes")
+        postcard::to_vec(value).expect("encodes")
     }
 
     #[test]

@@ -110,7 +110,7 @@ impl Shared {
     /// Corrects the free bytes for a new or deleted spare, until the writer publishes them again.
     pub(crate) fn add_free_bytes(&self, bytes: i64) {
         let sum = |free: u64| Some(free.saturating_add_signed(bytes));
-        let _ = self.free_bytes.fetch_update(Relaxed, Relaxed, sum);
+        let _ = self.free_bytes.try_update(Relaxed, Relaxed, sum);
     }
 
     /// Publishes whether the disk is full.

@@ -31,7 +31,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     # A plugin's version is its digest, so another compiler would make it a new version.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
         with:

@@ -88,6 +88,8 @@ fn base(form: &EngineLayout) -> Config {
         .max_wasm_stack(STACK_BYTES_MAX)
         .parallel_compilation(false)
         .concurrency_support(false);
+    // With Mach ports, macOS can abort a process that starts children, as the compiler's are.
+    config.macos_use_mach_ports(false);
     // The same batch gives the same result on every machine.
     config
         .cranelift_nan_canonicalization(true)

@@ -9,7 +9,7 @@ use millrace_model::messaging::timer::{self, Attributes};
 use millrace_model::observe::plugin_log::Level;
 use millrace_model::{Event, Name, Timestamp};
 use wasmtime::component::WasmStr;
-use wasmtime::{ResourceLimiter, StoreContextMut, UpdateDeadline};
+use wasmtime::{ResourceLimiter, StoreContextMut, StoreHookState, UpdateDeadline};
 
 use crate::limits::Limits;
 use crate::observe::log_writer::LogWriter;
@@ -275,7 +275,7 @@ impl Guest {
     /// cheap, the first slice is not measured: it counts as `FIRST_SLICE` plus the time of its host
     /// calls.
     pub(crate) fn slice_over(
-        mut store: StoreContextMut<'_, Self>,
+        mut store: StoreHookState<'_, Self>,
     ) -> wasmtime::Result<UpdateDeadline> {
         let guest = store.data_mut();
         let slice = guest.place.leave();

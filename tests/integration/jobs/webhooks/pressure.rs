@@ -33,7 +33,7 @@ fn limited_endpoint(load: &Arc<Load>, status: u16) -> Endpoint {
         let enter = |count: u32| (count < capacity).then_some(count + 1);
         let Ok(others) = load
             .in_flight
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, enter)
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, enter)
         else {
             return (status, String::new());
         };

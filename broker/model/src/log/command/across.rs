@@ -253,7 +253,7 @@ mod tests {
     };
 
     fn assert_bytes(target: &OutboxTarget, bytes: &[u8]) {
-        assert_eq!(postcard::to_stdvec(target).as_deref(), Ok(bytes));
+        assert_eq!(postcard::to_vec(target).as_deref(), Ok(bytes));
         assert_eq!(postcard::from_bytes(bytes).as_ref(), Ok(target));
     }
 

@@ -167,7 +167,7 @@ mod tests {
                 lane,
             };
             let bytes = [&[11, 1, 12, 13, 1, 14], middle, &[0, 15, 16, 17]].concat();
-            assert_eq!(postcard::to_stdvec(&entry).as_ref(), Ok(&bytes));
+            assert_eq!(postcard::to_vec(&entry).as_ref(), Ok(&bytes));
             assert_eq!(postcard::from_bytes(&bytes), Ok(entry));
         }
     }
