@@ -28,8 +28,7 @@
     <div class="frame"></div>
   {:then { edit }}
     <div
-      class="frame"
-      class:invalid={faults.length > 0}
+      class={['frame', { invalid: faults.length > 0 }]}
       {@attach (host) => {
         const start = { text: untrack(() => value), label }
         const started = edit(host, start, (text) => (value = text))

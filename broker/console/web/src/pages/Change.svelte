@@ -42,7 +42,7 @@
 
 <State of={shown} height={500}>
   {#snippet children(change)}
-    {@const isRunning = change.state === 'running'}
+    {const isRunning = $derived(change.state === 'running')}
     <Title section="changes" name={language.text.overview.change.title(change.number)}>
       {#snippet tags()}<Status {change} />{/snippet}
       {#if change.state !== 'rolled_back'}
@@ -73,7 +73,7 @@
         ]}
       />
       {#if isRunning}
-        {@const { start, trial } = routingText()}
+        {const { start, trial } = $derived(routingText())}
         <section class="panel running" aria-labelledby="rollout">
           <div>
             <h2 id="rollout">{start.title}</h2>
@@ -87,7 +87,7 @@
         </section>
       {/if}
       {#if change.redone}
-        {@const { redone, last, hidden } = redoText()}
+        {const { redone, last, hidden } = $derived(redoText())}
         <section class="panel" aria-labelledby="redone">
           <div>
             <h2 id="redone">{redone}</h2>

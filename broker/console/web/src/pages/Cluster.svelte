@@ -100,7 +100,7 @@
 {#each notices as notice (notice)}<p class="notice">{notice}</p>{/each}
 <State of={shown} height={240}>
   {#snippet children(cluster)}
-    {@const nodes = cluster.nodes.map((one) => one.node)}
+    {const nodes = $derived(cluster.nodes.map((one) => one.node))}
     <Nodes {cluster} {isSilent} onlead={lead} onleave={(node) => (leaving = node)} />
     {#if nodes.length > 1}
       {#if cluster.format_version > 1 && !isDown}<Placement shown={plan} />{/if}
@@ -129,8 +129,8 @@
                   <span class="muted small mid">({group.id === 0 ? text.catalog : text.data})</span>
                 </td>
                 {#each nodes as node (node)}
-                  {@const one = member(group, node)}
-                  {@const behind = lag(group, node)}
+                  {const one = $derived(member(group, node))}
+                  {const behind = $derived(lag(group, node))}
                   <td>
                     {#if !one}
                       <span class="muted">–</span>

@@ -103,8 +103,8 @@
 
 <State of={shown} height={500}>
   {#snippet children(one)}
-    {@const { counters } = one}
-    {@const local = localEnd(one)}
+    {const { counters } = $derived(one)}
+    {const local = $derived(localEnd(one))}
     <Title section="links" {name} project={{ section: 'links', resource: one }}>
       {#snippet tags()}
         <span class="tag">{text.directions[one.direction]}</span><Status of={one} />

@@ -4,6 +4,7 @@
   import { live, SELDOM } from '../live.svelte'
   import { uses } from '../pipeline'
   import { open, router } from '../route.svelte'
+  import { pluginText } from '../text/plugins'
   import Confirm from '../ui/Confirm.svelte'
   import Facts from '../ui/Facts.svelte'
   import Icon from '../ui/Icon.svelte'
@@ -21,7 +22,7 @@
 
   let { name }: { name: string; more: string } = $props()
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
   const shown = live(
     (signal) => call('get', '/v1/plugins/{plugin}', { path: { plugin: name }, signal }),
     SELDOM,
@@ -51,8 +52,9 @@
 
 <State of={shown} height={400}>
   {#snippet children(plugin)}
-    {@const version =
-      plugin.versions.find((one) => one.version === wanted) ?? plugin.versions.at(-1)!}
+    {const version = $derived(
+      plugin.versions.find((one) => one.version === wanted) ?? plugin.versions.at(-1)!,
+    )}
     <Title section="plugins" {name}>
       <select
         aria-label={text.version}
@@ -106,10 +108,11 @@
           </section>
         </div>
       {:else if tab === 'try' && own}
-        {@const user =
+        {const user = $derived(
           own.find((one) =>
             one.stages.some((stage) => stage.name === name && stage.version === version.version),
-          ) ?? own.find((one) => one.stages.some((stage) => stage.name === name))}
+          ) ?? own.find((one) => one.stages.some((stage) => stage.name === name)),
+        )}
         <Try plugin={name} {version} {user} />
       {:else if tab === 'log'}
         <Log plugin={name} version={version.version} />

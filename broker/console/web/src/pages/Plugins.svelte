@@ -4,6 +4,7 @@
   import { uses } from '../pipeline'
   import { link, router } from '../route.svelte'
   import { lookupsText } from '../text/lookups'
+  import { pluginText } from '../text/plugins'
   import Icon from '../ui/Icon.svelte'
   import State from '../ui/State.svelte'
   import Tabs from '../ui/Tabs.svelte'
@@ -12,7 +13,7 @@
   import Upload from './plugin/Upload.svelte'
   import { pageOf } from './routing/version'
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
   const all = live(plugins, SELDOM)
   const feeds = live(targets, SELDOM)
   const showsLookups = $derived(router.now.query.get('tab') === 'lookups')
@@ -49,7 +50,7 @@
           </thead>
           <tbody>
             {#each items as plugin (plugin.name)}
-              {@const own = feeds.data?.filter((one) => uses(one, plugin.name)) ?? []}
+              {const own = $derived(feeds.data?.filter((one) => uses(one, plugin.name)) ?? [])}
               <tr>
                 <td><a class="row-link" href={link(['plugins', plugin.name])}>{plugin.name}</a></td>
                 <td class="grow">

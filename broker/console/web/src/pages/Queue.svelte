@@ -75,7 +75,7 @@
 
 <State of={shown} height={500}>
   {#snippet children(queue)}
-    {@const counters = queue.counters}
+    {const counters = $derived(queue.counters)}
     <Title section="queues" {name} project={{ section: 'queues', resource: queue }}>
       {#snippet tags()}
         {#if (queue.kind ?? 'standard') !== 'standard'}<span class="tag">{queue.kind}</span>{/if}
@@ -118,7 +118,7 @@
       <Ways {queue} {sources} subscriptions={feeds} />
     {:else}
       {#if queue.push}<Attempts queue={name} />{/if}
-      <div class="parts" class:letters={sources.length > 0}>
+      <div class={['parts', { letters: sources.length > 0 }]}>
         <div>
           {#if counters}
             <div class="panel figures">

@@ -81,7 +81,7 @@
 
 <State of={all} height={400}>
   {#snippet children(items)}
-    {@const found = rows(items)}
+    {const found = $derived(rows(items))}
     {#if items.length === 0 && !find}
       <div class="panel none">
         <h2>{text.none}</h2>
@@ -108,9 +108,9 @@
             </thead>
             <tbody>
               {#each page(found) as queue (queue.name)}
-                {@const counters = queue.counters}
-                {@const wrong = trouble(queue)}
-                {@const change = speed(`queue:${queue.name} ready`)}
+                {const counters = $derived(queue.counters)}
+                {const wrong = $derived(trouble(queue))}
+                {const change = $derived(speed(`queue:${queue.name} ready`))}
                 <tr>
                   <td class="grow">
                     <span class="row name">
@@ -135,8 +135,8 @@
                   {#if counters}
                     <td class="right strong">{short(counters.ready)}</td>
                     {#each ['in', 'acked'] as series (series)}
-                      {@const rate = speed(`queue:${queue.name} ${series}`)}
-                      <td class="right mid" class:muted={!rate}>
+                      {const rate = $derived(speed(`queue:${queue.name} ${series}`))}
+                      <td class={['right mid', { muted: !rate }]}>
                         {rate === undefined
                           ? '–'
                           : pace(Math.max(0, rate)) + language.text.perSecond}
@@ -144,10 +144,10 @@
                     {/each}<td class="right muted">
                       {change === undefined ? '' : signed(change) + language.text.perSecond}
                     </td>
-                    <td class="right mid" class:muted={!counters.leased}>
+                    <td class={['right mid', { muted: !counters.leased }]}>
                       {short(counters.leased)}
                     </td>
-                    <td class="right wide" class:muted={!counters.delayed}>
+                    <td class={['right wide', { muted: !counters.delayed }]}>
                       {short(counters.delayed)}
                     </td>
                     <td class="right mid muted">

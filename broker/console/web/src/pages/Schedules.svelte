@@ -5,12 +5,13 @@
   import { duration, language, time } from '../language.svelte'
   import { attention, live, SELDOM } from '../live.svelte'
   import { link, router } from '../route.svelte'
+  import { scheduleText } from '../text/schedules'
   import ResourceList from '../ui/ResourceList.svelte'
   import Edit from './schedule/Edit.svelte'
 
   type Schedule = Schemas['Schedule']
 
-  const text = $derived(language.text.schedules)
+  const text = $derived(scheduleText())
   const all = live(
     (signal) =>
       call('get', '/v1/schedules', { query: { limit: SHOWN_MAX }, signal, isExact: true }),
@@ -55,8 +56,8 @@
       </thead>
       <tbody>
         {#each items as one (one.name)}
-          {@const to = one.to as { queue?: string; topic?: string }}
-          <tr class:off={one.enabled === false}>
+          {const to = $derived(one.to as { queue?: string; topic?: string })}
+          <tr class={{ off: one.enabled === false }}>
             <td class="lead cut">
               <button class="row-link" onclick={() => router.set({ schedule: one.name })}>
                 {one.name}

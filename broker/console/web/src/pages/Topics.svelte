@@ -64,7 +64,7 @@
 
 <State of={all} height={400}>
   {#snippet children(items)}
-    {@const found = rows(items)}
+    {const found = $derived(rows(items))}
     {#if items.length === 0 && !find}
       <div class="panel none">
         <h2>{text.none}</h2>
@@ -87,7 +87,7 @@
           </thead>
           <tbody>
             {#each page(found) as topic (topic.name)}
-              {@const now = rate(topic)}
+              {const now = $derived(rate(topic))}
               <tr>
                 <td class="grow cut">
                   <a class="row-link" href={link(['topics', topic.name])}>{topic.name}</a>
@@ -105,7 +105,7 @@
                   {/if}
                 </td>
                 <td class="right mid">{feeds.data ? whole(subscribers(topic).length) : ''}</td>
-                <td class="right" class:warn={parked(topic)} class:muted={!parked(topic)}>
+                <td class={['right', { warn: parked(topic), muted: !parked(topic) }]}>
                   {feeds.data ? short(parked(topic)) : ''}
                 </td>
                 <td class="right wide muted">

@@ -11,6 +11,7 @@
   import { live, SELDOM } from '../live.svelte'
   import { link, router } from '../route.svelte'
   import { changesText } from '../text/changes'
+  import { topologyText } from '../text/topology'
   import Example from '../ui/Example.svelte'
   import Refusal from '../ui/Refusal.svelte'
   import State from '../ui/State.svelte'
@@ -26,7 +27,7 @@
   import { look } from './topology/sample.svelte'
   import Tree from './topology/Tree.svelte'
 
-  const text = $derived(language.text.topology)
+  const text = $derived(topologyText())
   const isNarrow = new MediaQuery('(max-width: 900px)')
   const focus = $derived(router.now.query.get('topic') ?? '')
   const isList = $derived(isNarrow.current || router.now.query.get('as') === 'list')
@@ -119,7 +120,7 @@
     {#if found.topics.length === 0 && found.queues.length === 0}
       <Welcome />
     {:else}
-      {@const wanted = things(found)}
+      {const wanted = $derived(things(found))}
       <div class="row spread wrap head">
         <h1>{language.text.nav.topology}</h1>
         <div class="row wrap">
@@ -154,7 +155,7 @@
         <p class="small muted note">{text.cut(wanted.topics.length, found.topics.length)}</p>
       {/if}
       {#if marked}
-        {@const words = changesText()}
+        {const words = $derived(changesText())}
         <div class="panel marked">
           <div class="row wrap">
             <a class="link" href={link(['changes', String(marked.number)])}>

@@ -44,7 +44,7 @@
 
 {#if !isForbidden}
   <form role="search" onsubmit={submit}>
-    <div class="filter" class:policy={isScope(query.way)}>
+    <div class={['filter', { policy: isScope(query.way) }]}>
       <FilterInput ways={SEARCH_WAYS} bind:way={query.way} bind:value={query.value} />
     </div>
     {#if !isLive}
@@ -72,7 +72,7 @@
             </option>{/each}
         </select>
       {/if}
-      <button class="button" class:main={query.isEdited} disabled={!query.isValid}>
+      <button class={['button', { main: query.isEdited }]} disabled={!query.isValid}>
         {text.search}
       </button>
       <button

@@ -85,9 +85,10 @@
 <figure>
   <figcaption class="row wrap small">
     {#each lines as line, index (line.name)}
-      {@const point = looked ? nearest(known[index]!, looked) : known[index]!.at(-1)}
+      {const point = $derived(looked ? nearest(known[index]!, looked) : known[index]!.at(-1))}
       <span class="row">
-        <i class:dashed={index === 1} style:color={isQuiet(line) ? 'var(--edge)' : line.color}></i>
+        <i class={{ dashed: index === 1 }} style:color={isQuiet(line) ? 'var(--edge)' : line.color}
+        ></i>
         <span class="muted">{line.name}</span>
         <b class="number">{point ? write(point.value) : '–'}</b>
       </span>
@@ -123,7 +124,7 @@
       {#each lines as line, index (line.name)}
         {#if !isQuiet(line)}<path
             d={path(line.points)}
-            class:dashed={index === 1}
+            class={{ dashed: index === 1 }}
             style:stroke={line.color}
           />{/if}
       {/each}

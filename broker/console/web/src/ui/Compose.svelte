@@ -66,12 +66,12 @@
 
 <script lang="ts">
   // An event by hand: its type, its data, and the attributes that decide where it goes.
-  import { language } from '../language.svelte'
+  import { composeText } from '../text/compose'
   import Field from './Field.svelte'
 
   let { draft = $bindable() }: { draft: ReturnType<typeof newDraft> } = $props()
 
-  const text = $derived(language.text.compose)
+  const text = $derived(composeText())
   const attributes = ['routingkey', 'tags', 'partitionkey', 'priority'] as const
 </script>
 

@@ -71,7 +71,7 @@
 
 <dialog
   bind:this={dialog}
-  class:wide-dialog={isWide}
+  class={{ 'wide-dialog': isWide }}
   aria-labelledby={titleId}
   {onclose}
   onpointerdown={(event) => event.target === dialog && !isEdited && dialog.close()}
@@ -96,7 +96,7 @@
           <button type="button" class="button" onclick={() => dialog.close()}>
             {language.text.actions.cancel}
           </button>
-          <button class="button main" class:danger={isDanger} disabled={!isReady || deed?.isBusy}>
+          <button class={['button main', { danger: isDanger }]} disabled={!isReady || deed?.isBusy}>
             {submit}
           </button>
         </footer>

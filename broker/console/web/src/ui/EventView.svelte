@@ -1,14 +1,14 @@
 <script lang="ts">
   // An event whole: its attributes, and its data.
   import { indented, type RawJson, type Schemas } from '../api/client'
-  import { language } from '../language.svelte'
+  import { composeText } from '../text/compose'
   import Copy from './Copy.svelte'
   import Facts from './Facts.svelte'
   import Json from './Json.svelte'
 
   let { event }: { event: Schemas['CloudEvent'] } = $props()
 
-  const text = $derived(language.text.compose)
+  const text = $derived(composeText())
   const attributes = $derived(
     Object.entries(event).filter(
       ([name]) => !['data', 'data_base64', 'specversion'].includes(name),

@@ -9,7 +9,7 @@
 </script>
 
 <div class="row small muted">
-  <span class="mid" class:bad={deed.problem}>{deed.problem?.message ?? text.present}</span>
+  <span class={['mid', { bad: deed.problem }]}>{deed.problem?.message ?? text.present}</span>
   <button class="button small" disabled={deed.isBusy} onclick={() => deed.run(removeExample)}>
     {text.remove}
   </button>

@@ -32,7 +32,7 @@
   const span = $derived(reach(5))
 </script>
 
-<svelte:element this={href ? 'a' : 'div'} class="figure" {href}>
+{#snippet content()}
   <span class="name small muted cut">{name}{note && ` · ${note}`}</span>
   <span class="value number {tone}">
     {value ?? '–'}{#if unit && value}<small>{unit}</small>{/if}
@@ -42,7 +42,14 @@
       {span}
       fromZero={isSpeed}
     />{:else}<span class="small muted cut">{detail}</span>{/if}
-</svelte:element>
+{/snippet}
+
+<!-- `svelte:element` would add its runtime to the first page. -->
+{#if href}
+  <a class="figure" {href}>{@render content()}</a>
+{:else}
+  <div class="figure">{@render content()}</div>
+{/if}
 
 <style>
   .figure {

@@ -145,8 +145,8 @@
       <fieldset>
         <legend><h2 class="small">{titles[group]}</h2></legend>
         {#each specs.filter(isShown) as spec (spec.path)}
-          {@const value = read(draft, spec.path)}
-          {@const [label = spec.path, help = ''] = words[spec.path] ?? []}
+          {const value = $derived(read(draft, spec.path))}
+          {const [label = spec.path, help = ''] = $derived(words[spec.path] ?? [])}
           {#if spec.kind === 'flag'}
             <label class="flag">
               <input

@@ -25,8 +25,7 @@
 
 <th class="{isNumber ? 'right' : ''} {more}" aria-sort={isOn ? direction : undefined}>
   <button
-    class:on={isOn}
-    class:up={direction === 'ascending'}
+    class={{ on: isOn, up: direction === 'ascending' }}
     onclick={() => router.set({ sort: next, page: '' })}
   >
     {label}{#if isOn}<Icon name="down" size={11} />{/if}

@@ -17,7 +17,11 @@
     /** The resource as it was when the dialog opened; `undefined` for a new one. */
     before?: { name: string }
     name: string
-    nameField?: { label?: string; help?: string; input?: HTMLInputAttributes }
+    nameField?: {
+      label?: string
+      help?: string
+      input?: Pick<HTMLInputAttributes, 'inputmode' | 'placeholder'>
+    }
     /** The title while the resource is new. */
     create: string
     /** Stores the resource. */
@@ -92,7 +96,8 @@
         required
         autocomplete="off"
         spellcheck="false"
-        {...nameField?.input}
+        inputmode={nameField?.input?.inputmode}
+        placeholder={nameField?.input?.placeholder}
       />
     </Field>
   {/if}

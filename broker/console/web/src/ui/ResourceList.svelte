@@ -39,7 +39,7 @@
   }
 </script>
 
-<div class="row spread bar" class:wrap={heading} class:head={heading}>
+<div class={['row spread bar', { wrap: heading, head: heading }]}>
   {#if heading}<h1>{heading}</h1>{:else}<p class="muted small">{about}</p>{/if}
   <button class="button main" onclick={() => (isNew = true)}>
     <Icon name="plus" size={14} />{create}

@@ -46,7 +46,7 @@
   })
 </script>
 
-<header class:open={isOpen}>
+<header class={{ open: isOpen }}>
   <div class="row spread top">
     <a class="row brand" href={link([])}>
       <svg viewBox="0 0 24 24" width="22" height="22" aria-hidden="true">
@@ -91,9 +91,7 @@
     </nav>
     <div class="row foot">
       <button
-        class="row live"
-        class:paused={attention.isPaused}
-        class:offline={isOffline}
+        class={['row live', { paused: attention.isPaused, offline: isOffline }]}
         title={attention.isPaused ? text.resume : text.pause}
         aria-pressed={attention.isPaused}
         onclick={() => (attention.isPaused = !attention.isPaused)}

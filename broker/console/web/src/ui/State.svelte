@@ -24,7 +24,7 @@
       {language.text.state.stale(duration(age))} <code>{of.problem.code}</code>
     </p>
   {/if}
-  <div class:old={of.problem}>{@render children(of.data)}</div>
+  <div class={{ old: of.problem }}>{@render children(of.data)}</div>
 {:else if of.problem}
   <Refusal problem={of.problem} isQuestion />
 {:else}

@@ -3,7 +3,7 @@
   import Icon from './Icon.svelte'
 </script>
 
-<div role="status" class:shown={told.text}>
+<div role="status" class={{ shown: told.text }}>
   {#if told.text}<Icon name="check" /> {told.text}{/if}
 </div>
 

@@ -12,6 +12,7 @@
   import { historyText } from '../text/history'
   import { incidents } from '../text/incidents'
   import { routingText } from '../text/routing'
+  import { verdictText } from '../text/verdicts'
   import Icon, { type IconName } from './Icon.svelte'
   import Unknowns from './Unknowns.svelte'
 
@@ -26,7 +27,7 @@
 
   const timelines = $derived(event.timelines ?? [])
   const decisions = $derived(event.subscriptions ?? [])
-  const text = $derived(language.text.verdicts)
+  const text = $derived(verdictText())
   const followed = $derived(incidents().followed)
   /** What the broker says of a filter that did not match, in the words of the page. */
   function reasonOf(said: string): string {
@@ -81,8 +82,8 @@
   {/if}
   <ul>
     {#each decisions as one, at (at)}
-      {@const fate = fateOf(one)}
-      {@const [icon, tone] = signs[fate] ?? ['alert', 'muted']}
+      {const fate = $derived(fateOf(one))}
+      {const [icon, tone] = $derived(signs[fate] ?? (['alert', 'muted'] as const))}
       <li>
         <span class={tone}><Icon name={icon} /></span>
         <div class="words">
@@ -109,7 +110,7 @@
                 <a class="link" href={link(['topics', place.topic])}>{place.topic}</a>
               {/if}
               {#if place.found}
-                {@const { queue, sequence, state, dead_letter } = place.found}
+                {const { queue, sequence, state, dead_letter } = $derived(place.found)}
                 <span class="muted" aria-hidden="true">→</span>
                 <a class="link reason" href={messageLink(queue, sequence)}>
                   {dead_letter ? followed.letterIn(queue) : followed.nowIn(queue, sequence)}
@@ -120,7 +121,7 @@
                 </span>{/if}
             </div>
             {#if place.found?.dead_letter}
-              {@const { reason, detail } = place.found.dead_letter}
+              {const { reason, detail } = $derived(place.found.dead_letter)}
               <p class="small reason">
                 {language.text.queues.deaths[reason]}{detail ? `: ${detail}` : ''}
               </p>
@@ -149,7 +150,7 @@
 </div>
 <Unknowns unknown={event.unknown} />
 {#if event.change}
-  {@const { number, side, redone } = event.change}
+  {const { number, side, redone } = $derived(event.change)}
   <p class="small">
     <a href={link(['changes', String(number)])}>
       {changesText().routedBy(number, side === 'new', redone)}

@@ -48,10 +48,10 @@
           </thead>
           <tbody>
             {#each found.items as record (record.sequence)}
-              {@const to = href(record.resource)}
+              {const to = $derived(href(record.resource))}
               <tr>
                 <td class="muted number">{time(record.at)}</td>
-                <td class="mid" class:muted={!record.user && !record.operator}>{who(record)}</td>
+                <td class={['mid', { muted: !record.user && !record.operator }]}>{who(record)}</td>
                 <td class="lead cut">
                   <code>{record.action}</code>
                   {#if record.via}<span class="muted">{record.via}</span>{/if}
@@ -74,8 +74,8 @@
                 </tr>
               {/if}
               {#if record.redo}
-                {@const { change, queues } = record.redo}
-                {@const { redone, columns } = redoText()}
+                {const { change, queues } = $derived(record.redo)}
+                {const { redone, columns } = $derived(redoText())}
                 <tr class="redo small">
                   <td colspan="5">
                     <!-- A redo is recorded on a subscription, and a resend on its queue. -->

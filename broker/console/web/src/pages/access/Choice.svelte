@@ -7,12 +7,22 @@
   }
 
   let { title, names, chosen = $bindable() }: Props = $props()
+
+  function choose(name: string, isChosen: boolean) {
+    chosen = names.filter((one) => (one === name ? isChosen : chosen.includes(one)))
+  }
 </script>
 
 <fieldset>
   <legend class="small">{title}</legend>
   {#each names as name (name)}
-    <label class="row"><input type="checkbox" bind:group={chosen} value={name} />{name}</label>
+    <label class="row">
+      <input
+        type="checkbox"
+        bind:checked={() => chosen.includes(name), (isChosen) => choose(name, isChosen)}
+        value={name}
+      />{name}
+    </label>
   {/each}
 </fieldset>
 

@@ -12,6 +12,8 @@
   let { names, limits = $bindable() }: Props = $props()
 
   const text = $derived(accessText())
+  // Clearing the last limit must not close the section.
+  // svelte-ignore state_referenced_locally
   const wasLimited = Object.values(limits).some((most) => typeof most === 'number')
   const least = (name: LimitName) => (REQUEST_LIMITS.some((one) => one === name) ? 1 : 0)
 </script>

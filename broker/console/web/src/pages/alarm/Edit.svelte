@@ -52,6 +52,11 @@
     return { metric, statistic, comparison, threshold, match, severity, notify, note, ...when }
   }
 
+  function choose(notifier: string, isChosen: boolean) {
+    const names = notifiers.data?.items.map((one) => one.name) ?? []
+    notify = names.filter((one) => (one === notifier ? isChosen : notify.includes(one)))
+  }
+
   const put = () =>
     call('put', '/v1/alarms/{alarm}', { path: { alarm: name }, before, body: body() })
 
@@ -114,7 +119,11 @@
     <legend class="small">{text.tells}</legend>
     {#each notifiers.data?.items ?? [] as one (one.name)}
       <label class="row">
-        <input type="checkbox" bind:group={notify} value={one.name} />{one.name}
+        <input
+          type="checkbox"
+          bind:checked={() => notify.includes(one.name), (isChosen) => choose(one.name, isChosen)}
+          value={one.name}
+        />{one.name}
       </label>
     {:else}
       <p class="muted small">{text.noNotifiers}</p>

@@ -44,7 +44,7 @@
               <tr>
                 <td class="muted number">{time(record.at)}</td>
                 <td class="lead cut">
-                  <span class="tag" class:bad={record.kind === 'firing'}>
+                  <span class={['tag', { bad: record.kind === 'firing' }]}>
                     {text.kinds[record.kind]}
                   </span>
                   {record.alarm}
@@ -56,9 +56,10 @@
                     {#if record.silenced}<span class="muted">{text.states.silenced}</span>{/if}
                     {#each record.notified as one (one.notifier)}
                       <span
-                        class="tag"
-                        class:bad={one.state === 'given_up'}
-                        class:warn={one.state === 'waiting'}
+                        class={[
+                          'tag',
+                          { bad: one.state === 'given_up', warn: one.state === 'waiting' },
+                        ]}
                         title={one.reason ?? text.telling[one.state]}
                       >
                         {one.notifier}{one.state === 'told' ? '' : ` · ${text.telling[one.state]}`}

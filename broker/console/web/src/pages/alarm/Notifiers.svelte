@@ -30,7 +30,7 @@
     <table class="list">
       <tbody>
         {#each items as one (one.name)}
-          {@const [kind, where] = place(one)}
+          {const [kind, where] = $derived(place(one))}
           <tr>
             <td>
               <button class="row-link" onclick={() => router.set({ notifier: one.name })}>

@@ -39,7 +39,7 @@
       </thead>
       <tbody>
         {#each items as one (one.name)}
-          <tr class:off={one.enabled === false}>
+          <tr class={{ off: one.enabled === false }}>
             <td class="lead cut">
               <button class="row-link" onclick={() => router.set({ alarm: one.name })}>
                 {one.name}
@@ -52,7 +52,7 @@
                 <span class="muted small wide">{called(one.metric, one.match)}</span>
               {/if}
             </td>
-            <td class="mid" class:muted={!one.notify?.length}>
+            <td class={['mid', { muted: !one.notify?.length }]}>
               {one.notify?.join(', ') || text.nobody}
             </td>
             <td>

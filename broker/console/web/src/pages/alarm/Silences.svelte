@@ -37,7 +37,7 @@
       </thead>
       <tbody>
         {#each items as one (one.name)}
-          <tr class:off={Date.parse(one.to) < attention.now}>
+          <tr class={{ off: Date.parse(one.to) < attention.now }}>
             <td class="lead cut" title={one.name}>
               {all(one.object)}
               <span class="narrow small muted cut">{all(one.alarm)} {one.reason}</span>

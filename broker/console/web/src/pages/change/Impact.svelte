@@ -50,7 +50,7 @@
           </tr>
         {/each}
         {#each failures as { title, before, after }, at (at)}
-          <tr class:bad={after > before}>
+          <tr class={{ bad: after > before }}>
             <td class="name">{title}</td>
             <td class="right">{whole(before)}</td>
             <td class="right">{whole(after)}</td>

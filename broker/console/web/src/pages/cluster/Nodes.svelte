@@ -65,7 +65,7 @@
     </thead>
     <tbody>
       {#each cluster.nodes as { node, address, format_version_max: format } (node)}
-        {@const own = known(node)}
+        {const own = $derived(known(node))}
         <tr>
           <td class="lead">
             <span class="row">

@@ -55,8 +55,10 @@
   <h2 id="placement">{text.title}</h2>
   <State of={shown} height={160}>
     {#snippet children(plan)}
-      {@const { balancing } = plan}
-      {@const moves = plan.groups.filter((one) => one.joining.length + one.leaving.length > 0)}
+      {const { balancing } = $derived(plan)}
+      {const moves = $derived(
+        plan.groups.filter((one) => one.joining.length + one.leaving.length > 0),
+      )}
       <div class="row spread wrap summary">
         {#if balancing}
           <p class={balancing.paused ? 'warn' : 'muted'}>
@@ -88,7 +90,7 @@
             </thead>
             <tbody>
               {#each plan.nodes as one (one.node)}
-                {@const groups = held(plan, one.node)}
+                {const groups = $derived(held(plan, one.node))}
                 <tr>
                   <td>
                     {cluster.node(one.node)}
@@ -96,8 +98,10 @@
                   <td>{one.zone ?? '–'}</td>
                   <td>
                     <span
-                      class:warn={one.health === 'recovering'}
-                      class:bad={one.health === 'silent' || one.health === 'dead'}
+                      class={{
+                        warn: one.health === 'recovering',
+                        bad: one.health === 'silent' || one.health === 'dead',
+                      }}
                     >
                       {text.health[one.health]}
                     </span>

@@ -57,7 +57,7 @@
           <span class="step">
             <span>{describe(step)}</span>
             {#if step.queue && step.sequence !== undefined}
-              {@const message = text.message(step.queue, step.sequence)}
+              {const message = $derived(text.message(step.queue, step.sequence))}
               <span class="muted">
                 {#if isPresent(step)}
                   <a class="link" href={messageLink(step.queue, step.sequence)}>{message}</a>

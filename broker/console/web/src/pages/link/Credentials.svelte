@@ -32,7 +32,7 @@
 
 {#if !isRemoved}
   {#each fields as field, at (field)}
-    {@const help = hasMoved ? text.credentialsAgain : text.credentialsKept}
+    {const help = $derived(hasMoved ? text.credentialsAgain : text.credentialsKept)}
     <Field label={text.credentials[field]} help={isStored && at === 0 ? help : ''}>
       <!-- `new-password` keeps the browser from filling in the console's own token. -->
       <input

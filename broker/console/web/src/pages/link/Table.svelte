@@ -23,7 +23,7 @@
   </thead>
   <tbody>
     {#each items as one (one.name)}
-      {@const route = ends(one).join(' → ')}
+      {const route = $derived(ends(one).join(' → '))}
       <tr>
         <td class="lead cut">
           <a class="row-link" href={link(['links', one.name])}>{one.name}</a>

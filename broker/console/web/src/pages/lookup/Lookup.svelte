@@ -5,12 +5,13 @@
   import { attention } from '../../live.svelte'
   import { link, lookupLink, router } from '../../route.svelte'
   import { lookupsText } from '../../text/lookups'
+  import { pluginText } from '../../text/plugins'
   import Confirm from '../../ui/Confirm.svelte'
 
   let { lookup, isAlone }: { lookup: Schemas['Lookup']; isAlone: boolean } = $props()
 
   const text = $derived(lookupsText())
-  const plugins = $derived(language.text.plugins)
+  const plugins = $derived(pluginText())
   let versionToDelete = $state('')
 
   function describe({ topic, subscription, link: linkName }: Schemas['LookupUser']) {
@@ -56,7 +57,7 @@
     </thead>
     <tbody>
       {#each lookup.versions as stored (stored.version)}
-        {@const { version, uploaded_at } = stored}
+        {const { version, uploaded_at } = $derived(stored)}
         <tr>
           <td>
             <div class="row wrap">
@@ -72,10 +73,12 @@
           </td>
           <td>
             {#each lookup.users.filter((user) => user.version === version) as user, at (at)}
-              {@const { title, href } = describe(user)}
+              {const { title, href } = $derived(describe(user))}
               <div>
                 <a class="link" {href}>{title}</a>
-                <span class="tag" class:warn={user.role === 'trial'}>{text.roles[user.role]}</span>
+                <span class={['tag', { warn: user.role === 'trial' }]}>
+                  {text.roles[user.role]}
+                </span>
               </div>
             {/each}
             {#if !stored.is_pinned}

@@ -89,7 +89,7 @@
       <p class="muted small all">{text.unexamined(unexamined)}</p>
     {/if}
   {:else if !isDown}
-    <div class="row calm" class:unknown={!diagnosed.data}>
+    <div class={['row calm', { unknown: !diagnosed.data }]}>
       <span class="good"><Icon name="check" /></span>
       <span>
         <h2 id="attention">{text.calm}</h2>

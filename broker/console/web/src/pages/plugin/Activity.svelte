@@ -5,10 +5,11 @@
   import { live } from '../../live.svelte'
   import { minuteRate } from '../../past.svelte'
   import { label, stages, type Target } from '../../pipeline'
+  import { pluginText } from '../../text/plugins'
 
   let { name, targets }: { name: string; targets: Target[] } = $props()
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
   const used = $derived(targets.flatMap((one) => [...one.stages, ...stages(one.canary)]))
   const versions = $derived([
     ...new Set(used.filter((one) => one.name === name).map((one) => label([one]))),
@@ -34,15 +35,17 @@
     </thead>
     <tbody>
       {#each versions as version (version)}
-        {@const [events, failures = 0, seconds = 0] = ['events', 'failures', 'run_seconds'].map(
-          (series) => minuteRate(`plugin:${version} ${series}`),
+        {const [events, failures = 0, seconds = 0] = $derived(
+          ['events', 'failures', 'run_seconds'].map((series) =>
+            minuteRate(`plugin:${version} ${series}`),
+          ),
         )}
         <tr>
           <td class="grow cut">{version}</td>
           <td class="right">
             {events === undefined ? '–' : pace(events) + language.text.perSecond}
           </td>
-          <td class="right" class:bad={failures}>{events ? percent(failures / events) : '–'}</td>
+          <td class={['right', { bad: failures }]}>{events ? percent(failures / events) : '–'}</td>
           <td class="right mid">
             {events ? `${exact(Number(((1_000 * seconds) / events).toPrecision(2)))} ms` : '–'}
           </td>

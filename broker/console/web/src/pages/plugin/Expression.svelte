@@ -2,9 +2,9 @@
   // Edits a jq expression, and shows its result on the newest events of the topic while typing.
   import { call, compact, RawJson, type Schemas } from '../../api/client'
   import Editor from '../../editor/Editor.svelte'
-  import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import { stageOf, type Draft } from '../../pipeline'
+  import { pluginText } from '../../text/plugins'
   import { isJson } from '../../ui/Compose.svelte'
   import Field from '../../ui/Field.svelte'
   import { COMPILING, pause } from './catalog'
@@ -29,7 +29,7 @@
   const OUTPUTS_MAX = 5
   const LENGTH_MAX = 600
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
   let sample = $state('{"id": 1, "total": 250}')
 
   const newest = live(async (signal) => {
@@ -112,7 +112,7 @@
   {#if !preview.data && !preview.problem}
     <p class="muted">{text.compiling}</p>
   {:else if preview.data && !preview.problem}
-    {@const isOutdated = preview.data.asked !== input}
+    {const isOutdated = $derived(preview.data.asked !== input)}
     {#if isOutdated}<p class="muted updating">{text.updating}</p>{/if}
     <!-- Outdated rows keep their space, so that the form does not jump while typing. -->
     <ul style:visibility={isOutdated ? 'hidden' : undefined}>

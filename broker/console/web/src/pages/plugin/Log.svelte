@@ -1,9 +1,10 @@
 <script lang="ts">
   // What a version writes, on all nodes, as it comes.
   import { call, type Schemas } from '../../api/client'
-  import { language, time } from '../../language.svelte'
+  import { time } from '../../language.svelte'
   import { live } from '../../live.svelte'
   import { router } from '../../route.svelte'
+  import { pluginText } from '../../text/plugins'
   import State from '../../ui/State.svelte'
 
   let { plugin, version }: { plugin: string; version: string } = $props()
@@ -14,7 +15,7 @@
 
   type Line = Schemas['PluginLogLine']
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
   const level = $derived(router.now.query.get('level') ?? '')
   let [lines, since, of]: [Line[], string | undefined, string] = [[], undefined, '']
 

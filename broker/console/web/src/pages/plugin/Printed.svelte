@@ -1,11 +1,12 @@
 <script lang="ts">
   // What a plugin has printed in a trial or preview. The broker keeps it out of the plugin's log.
   import type { Schemas } from '../../api/client'
-  import { language, whole } from '../../language.svelte'
+  import { whole } from '../../language.svelte'
+  import { pluginText } from '../../text/plugins'
 
   let { printed }: { printed?: Schemas['Printed'] } = $props()
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
 </script>
 
 {#if printed?.lines.length}

@@ -1,12 +1,12 @@
 <script lang="ts">
   // What a plugin can do, in words: it has no other way to reach anything.
   import type { Schemas } from '../../api/client'
-  import { language } from '../../language.svelte'
+  import { pluginText } from '../../text/plugins'
   import Icon from '../../ui/Icon.svelte'
 
   let { component }: { component: Schemas['Component'] } = $props()
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
   /** Interfaces of the broker have a line of their own; what else is imported is named. */
   const known = ['log', 'types', 'clock']
   const others = $derived(

@@ -12,6 +12,7 @@
   import { jsonFaults, type Fault } from '../../editor/marks'
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
+  import { pluginText } from '../../text/plugins'
   import Icon from '../../ui/Icon.svelte'
   import Pins from '../lookup/Pins.svelte'
   import { plugins } from './catalog'
@@ -38,7 +39,7 @@
 
   const STAGES_MAX = 8
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
   const listed = live(plugins, ONCE)
   const versions = $derived.by(() => {
     const all = listed.data?.flatMap((one) => one.versions.map((it) => `${one.name}@${it}`)) ?? []

@@ -7,6 +7,8 @@
   import { language, whole } from '../../language.svelte'
   import { pinsOf, type Target } from '../../pipeline'
   import { Preview } from '../../preview.svelte'
+  import { pluginText } from '../../text/plugins'
+  import { verdictText } from '../../text/verdicts'
   import Compose, { event, isJson, newDraft } from '../../ui/Compose.svelte'
   import Field from '../../ui/Field.svelte'
   import Json from '../../ui/Json.svelte'
@@ -24,7 +26,7 @@
 
   let { plugin, version, user }: Props = $props()
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
   const stages = $derived(user?.stages.filter((one) => one.name === plugin) ?? [])
   const stage = $derived(stages.find((one) => one.version === version.version) ?? stages[0])
   // The broker refuses pins for a version that cannot use them.
@@ -101,7 +103,7 @@
         <Json value={result.alone} />
       {/if}
       <Printed printed={result.printed} />
-      <p class="small muted">{language.text.verdicts.fuel(whole(result.fuel))}</p>
+      <p class="small muted">{verdictText().fuel(whole(result.fuel))}</p>
     {:else}
       <p class="muted">{trial.isOutdated ? language.text.state.inputChanged : text.tryWhat}</p>
     {/if}

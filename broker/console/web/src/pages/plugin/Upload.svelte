@@ -4,6 +4,7 @@
   import { Deed } from '../../deed.svelte'
   import { bytes, language } from '../../language.svelte'
   import { open } from '../../route.svelte'
+  import { pluginText } from '../../text/plugins'
   import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
   import Refusal from '../../ui/Refusal.svelte'
@@ -14,7 +15,7 @@
 
   const headers = { 'content-type': 'application/wasm' }
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
   const deed = new Deed()
   const look = new Deed()
 

@@ -2,18 +2,19 @@
   // The subscriptions and admissions that run a plugin, each with the way to another version.
   import { language } from '../../language.svelte'
   import { bareRule, label, pinsOf, stages, type Target } from '../../pipeline'
+  import { pluginText } from '../../text/plugins'
   import Pins from '../lookup/Pins.svelte'
   import { changeOf, pageOf } from '../routing/version'
 
   /** `plugin` is the version that the page shows, as `NAME@VERSION`. */
   let { targets, plugin }: { targets: Target[]; plugin: string } = $props()
 
-  const text = $derived(language.text.plugins)
+  const text = $derived(pluginText())
 </script>
 
 <div class="panel">
   {#each targets as target (target.title)}
-    {@const { canary } = target}
+    {const { canary } = $derived(target)}
     <div class="row spread wrap use">
       <div>
         <a class="link" href={pageOf(target)}>{target.title}</a>

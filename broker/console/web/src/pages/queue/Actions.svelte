@@ -33,7 +33,7 @@
     <Icon name="back" size={14} />{text.rewind}
   </button>
 {/if}
-<button class="button" class:main={!isLetters} onclick={() => (asked = 'send')}>
+<button class={['button', { main: !isLetters }]} onclick={() => (asked = 'send')}>
   <Icon name="send" size={14} />{text.send}
 </button>
 {#if isLetters}

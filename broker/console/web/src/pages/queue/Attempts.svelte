@@ -49,8 +49,8 @@
     <State of={shown}>
       {#snippet children({ items, missing_nodes })}
         <!-- The last failure stays visible among newer successes. -->
-        {@const failure = items.find((one) => !one.ok)}
-        {@const rows = items.filter((one, at) => isWhole || at < ROWS || one === failure)}
+        {const failure = $derived(items.find((one) => !one.ok))}
+        {const rows = $derived(items.filter((one, at) => isWhole || at < ROWS || one === failure))}
         {#if missing_nodes.length > 0}<p class="small warn">{text.missing(missing_nodes)}</p>{/if}
         {#if items.length === 0}
           <p class="small muted">{text.none}</p>

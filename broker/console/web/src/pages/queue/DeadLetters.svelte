@@ -33,7 +33,7 @@
 </script>
 
 {#snippet row(cause: LetterCause, letters: number, label: string, isDetail = false)}
-  <li class="row wrap" class:detail={isDetail}>
+  <li class={['row wrap', { detail: isDetail }]}>
     <span class="number count">{whole(letters)}</span>
     <button class="label" title={text.show} onclick={() => onshow(cause)}>{label}</button>
     <span class="row actions" role="group" aria-label={label}>
@@ -56,7 +56,7 @@
     <ul>
       {#each count.groups.slice(0, rows) as { cause, count: letters, details } (cause)}
         {#if details.size === 1}
-          {@const only = { ...cause, detail: [...details.keys()][0] }}
+          {const only = $derived({ ...cause, detail: [...details.keys()][0] })}
           {@render row(only, letters, causeText(only))}
         {:else}
           {@render row(cause, letters, causeText(cause))}

@@ -32,7 +32,9 @@
 
 {#each findings as { code, severity, evidence, text: title, fix, commands } (code)}
   <!-- A newer broker may report a code that this console does not know. -->
-  {@const words = language.text.findings[code]?.(evidence, !!queue.push) ?? { title, why: fix }}
+  {const words = $derived(
+    language.text.findings[code]?.(evidence, !!queue.push) ?? { title, why: fix },
+  )}
   <div class="row wrap card {severity}">
     <span class="sign">
       <Icon name={signs[severity]} />

@@ -58,7 +58,7 @@
   </thead>
   <tbody>
     {#each items as one (one.sequence)}
-      <tr class:chosen={one === message}>
+      <tr class={{ chosen: one === message }}>
         {#if hasLetters}<td>
             {#if one.dead_letter}<label>
                 <input
@@ -81,12 +81,12 @@
         {#if hasLetters}
           {#if !message}<td class="mid cut why">{why(one)}</td>{/if}
         {:else}
-          <td class="right mid" class:muted={one.receive_count === 0}>
+          <td class={['right mid', { muted: one.receive_count === 0 }]}>
             {one.receive_count}
           </td>
         {/if}
         <td>
-          <span class="tag" class:accent={one.state === 'leased'}>
+          <span class={['tag', { accent: one.state === 'leased' }]}>
             {text[one.state as 'ready']}
           </span>
         </td>

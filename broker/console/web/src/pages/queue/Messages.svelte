@@ -101,8 +101,7 @@
 {#snippet repairs(selection: Selection, labels: Record<Action, string>, disabled = false)}
   {#each ['redrive', 'purge'] as const as action (action)}
     <button
-      class="button small"
-      class:danger={action === 'purge'}
+      class={['button small', { danger: action === 'purge' }]}
       {disabled}
       onclick={() => (repair = { action, selection })}
     >
@@ -172,8 +171,7 @@
       <div class="row" role="group" aria-label={text.state}>
         {#each states as one (one)}
           <button
-            class="button small"
-            class:on={wanted === one}
+            class={['button small', { on: wanted === one }]}
             aria-pressed={wanted === one}
             onclick={() => router.set({ state: one, after: '', message: '' })}
           >
@@ -184,8 +182,8 @@
     {/if}
     <div class="row wrap small">
       {#if selected.length > 0}
-        {@const isTooMany = selected.length > SELECTED_MAX}
-        <span class:warn={isTooMany}>
+        {const isTooMany = $derived(selected.length > SELECTED_MAX)}
+        <span class={{ warn: isTooMany }}>
           {isTooMany
             ? words.letters.tooMany(SELECTED_MAX)
             : words.letters.selected(selected.length)}

@@ -108,7 +108,7 @@
     <div>
       <ScanStatus scan={count} summary={text.count(count.total)} />
       {#each count.groups.slice(0, GROUPS_SHOWN) as { cause, count: letters, details } (cause)}
-        {@const detail = details.size === 1 ? [...details.keys()][0] : undefined}
+        {const detail = $derived(details.size === 1 ? [...details.keys()][0] : undefined)}
         <p class="small">{whole(letters)} × {causeText({ ...cause, detail })}</p>
       {/each}
       {#if count.groups.length > GROUPS_SHOWN}
@@ -117,7 +117,7 @@
     </div>
     <p class="muted">{words.why}</p>
     {#if action === 'redrive'}
-      {@const { redriveTo, redriveToHelp, sources } = language.text.queues}
+      {const { redriveTo, redriveToHelp, sources } = $derived(language.text.queues)}
       <Field label={redriveTo} help={redriveToHelp}>
         <input bind:value={to} autocomplete="off" spellcheck="false" placeholder={sources} />
       </Field>

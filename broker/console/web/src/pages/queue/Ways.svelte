@@ -34,7 +34,7 @@
     <h2>{text.from}</h2>
     <State of={subscriptions} height={80}>
       {#snippet children(found)}
-        {@const own = feeds(found.items)}
+        {const own = $derived(feeds(found.items))}
         <ul>
           {#each own as one (`${one.topic}/${one.name}`)}
             <li class="row spread">

@@ -51,7 +51,7 @@
 
 <ul>
   {#each items as item (item.sequence)}
-    {@const [from, to] = [brief(item.from), brief(item.to)]}
+    {const [from, to] = $derived([brief(item.from), brief(item.to)])}
     <li>
       <button type="button" aria-pressed={item === chosen} onclick={() => (wanted = item.sequence)}>
         <span class="small muted number">{item.sequence}</span>

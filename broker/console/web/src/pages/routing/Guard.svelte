@@ -79,7 +79,7 @@
   {#each figures as { name, value, limit, isOver } (name)}
     <div>
       <dt class="small muted">{name}</dt>
-      <dd class="value number" class:bad={isOver}>{value}</dd>
+      <dd class={['value number', { bad: isOver }]}>{value}</dd>
       <dd class="small muted">{limit}</dd>
     </div>
   {/each}

@@ -18,7 +18,7 @@
 </script>
 
 {#if isNews && latest?.version && ended && ended !== latest.version}
-  <div class="outcome row spread wrap" class:rollback={isRollback} role="status">
+  <div class={['outcome row spread wrap', { rollback: isRollback }]} role="status">
     <p>
       {#if isRollback}
         <strong>{text.outcome.rolledBack(ended, time(latest.at), latest.by)}</strong>

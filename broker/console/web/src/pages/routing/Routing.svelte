@@ -27,7 +27,7 @@
     </dd>
   {/if}
   {#each routing.plugins as stage, at (at)}
-    {@const source = draftOf(stage).text}
+    {const source = $derived(draftOf(stage).text)}
     <dt class="small muted">{text.stage(at + 1)}</dt>
     <dd>
       <a class="small link" href={link(['plugins', stage.name], { version: stage.version })}>

@@ -4,9 +4,9 @@
 
   import { stringify, type Schemas } from '../../api/client'
   import { Deed } from '../../deed.svelte'
-  import { language } from '../../language.svelte'
   import type { Target } from '../../pipeline'
   import type { Right } from '../../rights.svelte'
+  import { pluginText } from '../../text/plugins'
   import { routingText } from '../../text/routing'
   import { told } from '../../told.svelte'
   import Denial from '../../ui/Denial.svelte'
@@ -138,7 +138,7 @@
     <div class="objections" role="group" aria-labelledby="objections">
       <p id="objections" class="small">{text.objections}</p>
       {#each objections as objection, at (at)}
-        {@const { code, detail, accept } = objection}
+        {const { code, detail, accept } = $derived(objection)}
         <label class="row bad">
           <input
             type="checkbox"
@@ -146,7 +146,7 @@
             onchange={(event) => tick(objection, event.currentTarget.checked)}
           />
           {code === 'consent_needed'
-            ? `${language.text.plugins.consent} ${accept.join(', ')}`
+            ? `${pluginText().consent} ${accept.join(', ')}`
             : text.remark(text.codes[code] ?? code, detail)}
         </label>
       {/each}
@@ -212,8 +212,7 @@
       />
     {/if}
     <button
-      class="button main"
-      class:danger={wish.mode === 'switch'}
+      class={['button main', { danger: wish.mode === 'switch' }]}
       disabled={!isReady || deed.isBusy}
     >
       {text.submit[isSwitch ? 'switch' : wish.mode]}

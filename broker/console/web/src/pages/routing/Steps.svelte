@@ -10,7 +10,7 @@
 
 <ol class="small" aria-label={text.steps}>
   {#each shares as step (step)}
-    <li class:reached={step <= share} aria-current={step === share ? 'step' : undefined}>
+    <li class={{ reached: step <= share }} aria-current={step === share ? 'step' : undefined}>
       {step === 0 ? text.shadow : `${step} %`}
     </li>
   {/each}

@@ -139,7 +139,7 @@
 </section>
 
 {#if asked}
-  {@const isStop = asked === 'rollback'}
+  {const isStop = $derived(asked === 'rollback')}
   <Dialog
     title={isStop ? text.stopTitle : text.promoteTitle}
     submit={isStop ? text.stop : text.promote}

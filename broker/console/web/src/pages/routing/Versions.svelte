@@ -40,8 +40,8 @@
 
 <ul>
   {#each isWhole ? versions : versions.slice(0, ROWS) as entry, at (entry.number)}
-    {@const { number, state, origin, rollback } = entry}
-    {@const since = origin?.at ?? entry.deployed_at}
+    {const { number, state, origin, rollback } = $derived(entry)}
+    {const since = $derived(origin?.at ?? entry.deployed_at)}
     <li aria-label={all.version(number)}>
       <div class="row wrap">
         <strong>{all.version(number)}</strong>

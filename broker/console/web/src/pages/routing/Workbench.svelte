@@ -189,7 +189,7 @@
       {:else if previewProblem && !faults.isPlaced}
         <Refusal problem={previewProblem} />
       {:else if items?.length}
-        <div class="results" class:outdated={!isCurrent || previewProblem} aria-busy={!isCurrent}>
+        <div class={['results', { outdated: !isCurrent || previewProblem }]} aria-busy={!isCurrent}>
           <Examples {items} isAdmission={!target.subscription} />
           <Printed printed={preview.data?.printed} />
         </div>
@@ -212,8 +212,8 @@
       {:else if !reviewed.value.verdict}
         <p class="warn small">{all.backtest.notChecked}</p>
       {:else}
-        {@const { impact, members } = reviewed.value.verdict}
-        {@const report = members[0]?.report}
+        {const { impact, members } = $derived(reviewed.value.verdict)}
+        {const report = $derived(members[0]?.report)}
         <Impact {impact} />
         {#if report}
           <Report

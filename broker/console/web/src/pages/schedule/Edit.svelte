@@ -2,6 +2,7 @@
   import { call, indented, RawJson, type Schemas } from '../../api/client'
   import { oneOf } from '../../api/merge'
   import { language } from '../../language.svelte'
+  import { scheduleText } from '../../text/schedules'
   import { isJson } from '../../ui/Compose.svelte'
   import Field from '../../ui/Field.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
@@ -13,7 +14,7 @@
 
   let { schedule, onclose }: Props = $props()
 
-  const text = $derived(language.text.schedules)
+  const text = $derived(scheduleText())
 
   // The form begins with the schedule as it is, and then belongs to whoever types.
   // svelte-ignore state_referenced_locally

@@ -117,7 +117,7 @@
   onsearch={() => router.set({ id: '', before: '', event: '' })}
 >
   {#if tail}
-    {@const words = routingText().tail}
+    {const words = $derived(routingText().tail)}
     <div class="row spread wrap bar">
       <p class="small muted">
         <span role="status">{tail.isPaused ? words.paused : words.live}</span>
@@ -178,7 +178,7 @@
   {#if items.length === 0}
     <div class="panel none muted">{id ? text.noSuchId : text.noEvents}</div>
   {:else}
-    {@const hasSubjects = !chosen && items.some((one) => one.event.subject)}
+    {const hasSubjects = $derived(!chosen && items.some((one) => one.event.subject))}
     <Split isOpen={chosen !== ''} title={text.became(Number(chosen))} onclose={close}>
       <div class="panel">
         <table class="list">
@@ -194,7 +194,7 @@
           </thead>
           <tbody>
             {#each items as one (one.sequence)}
-              <tr class:chosen={String(one.sequence) === chosen}>
+              <tr class={{ chosen: String(one.sequence) === chosen }}>
                 <td class="right muted">{one.sequence}</td>
                 <td class="mid number muted">{time(one.accepted_at)}</td>
                 <td class="cut mono id" title={one.event.id}>{one.event.id}</td>

@@ -52,7 +52,7 @@
   {onclose}
   onsubmit={publish}
 >
-  <div class:both={told}>
+  <div class={{ both: told }}>
     <div class="draft"><Compose bind:draft /></div>
     {#if told}
       <section aria-live="polite">

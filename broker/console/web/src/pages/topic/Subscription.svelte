@@ -97,8 +97,8 @@
   {/snippet}
   <div class="panel figures">
     {#each ['delivered', 'filtered', 'dropped'] as const as series (series)}
-      {@const rate = minuteRate(`${object} ${series}`)}
-      {@const [name, detail] = wordsOf(series)}
+      {const rate = $derived(minuteRate(`${object} ${series}`))}
+      {const [name, detail] = $derived(wordsOf(series))}
       <Figure
         {name}
         value={rate === undefined ? undefined : pace(rate)}

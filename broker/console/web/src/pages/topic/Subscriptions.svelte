@@ -44,8 +44,8 @@
 {:else}
   <ul class="panel">
     {#each items as one (one.name)}
-      {@const taken = wayOf(one)}
-      {@const trouble = subscriptionTrouble(one)}
+      {const taken = $derived(wayOf(one))}
+      {const trouble = $derived(subscriptionTrouble(one))}
       <li>
         <div class="head">
           <a class="name" href={link(['topics', topic, one.name])}>{one.name}</a>

@@ -35,7 +35,7 @@
     <div class="row wrap">
       <h2 id="timers">{text.title}</h2>
       {#if shown.data?.timers}
-        {@const { pending, overdue, next_due_at } = shown.data.timers}
+        {const { pending, overdue, next_due_at } = $derived(shown.data.timers)}
         <span class="small muted">{text.summary(pending, time(next_due_at))}</span>
         {#if overdue}<span class="tag warn">{text.overdueCount(overdue)}</span>{/if}
       {/if}
@@ -64,12 +64,12 @@
           </thead>
           <tbody>
             {#each items as { key, due_at } (key)}
-              {@const due = due_at!}
-              {@const left = (Date.parse(due) - attention.now) / 1_000}
+              {const due = $derived(due_at!)}
+              {const left = $derived((Date.parse(due) - attention.now) / 1_000)}
               <tr>
                 <td class="grow cut mono" title={key}>{key}</td>
                 <td class="mid number">{time(due)}</td>
-                <td class="right" class:warn={left < -2} title={time(due)}>
+                <td class={['right', { warn: left < -2 }]} title={time(due)}>
                   {left < -2 ? text.overdue(duration(-left)) : duration(Math.max(0, left))}
                 </td>
                 <td>

@@ -63,7 +63,7 @@
         {#snippet children(found)}
           <ul>
             {#each found?.items ?? [] as { cause, count, last_at } (cause)}
-              {@const [title, advice] = text.causes[cause] ?? [cause, '']}
+              {const [title, advice] = $derived(text.causes[cause] ?? [cause, ''])}
               <li>
                 <b class="number bad">{whole(count)}</b>
                 <div>

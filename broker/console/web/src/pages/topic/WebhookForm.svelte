@@ -86,7 +86,7 @@
   {#if scheme === 'hmac'}
     <div class="fields">
       {#each Object.entries(text.hmac) as [name, [label, example]] (name)}
-        {@const field = name as HmacField}
+        {const field = $derived(name as HmacField)}
         <Field {label}>
           {#if CHOICES[field]}
             <select bind:value={hmac[field]}>

@@ -17,9 +17,9 @@
 </script>
 
 {#each marks as mark (mark)}
-  {@const name = routingText().marks[mark]}
-  <span class="tag" class:bare={!hasNames} title={name}>
-    <Icon name={ICONS[mark]} size={12} /><span class:hidden={!hasNames}>{name}</span>
+  {const name = $derived(routingText().marks[mark])}
+  <span class={['tag', { bare: !hasNames }]} title={name}>
+    <Icon name={ICONS[mark]} size={12} /><span class={{ hidden: !hasNames }}>{name}</span>
   </span>
 {/each}
 

@@ -8,6 +8,7 @@
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
   import { brief, wayOf } from '../../filter'
+  import { topologyText } from '../../text/topology'
   import { linkTrouble } from '../link/links'
   import VersionTag from '../routing/VersionTag.svelte'
   import { draw, type Part, type Things, type Way } from './graph'
@@ -20,7 +21,7 @@
 
   const ICONS = { topic: 'topics', queue: 'queues', link: 'links', remote: 'cluster' } as const
 
-  const text = $derived(language.text.topology)
+  const text = $derived(topologyText())
   // Parts are placed anew when there are others, not when their figures change.
   const outline = $derived(
     JSON.stringify([
@@ -111,11 +112,12 @@
     >
       <svg width={picture.width} height={picture.height} aria-hidden="true">
         {#each picture.ways as way, at (at)}
-          {@const rate = way.link ? linkRate(way.link) : way.of && rateOf(way.of)?.perSecond}
-          <g class={toneOf(way)} class:shifted={way.shift} class:far={!isNear(way)}>
+          {const rate = $derived(
+            way.link ? linkRate(way.link) : way.of && rateOf(way.of)?.perSecond,
+          )}
+          <g class={[toneOf(way), { shifted: way.shift, far: !isNear(way) }]}>
             <path
-              class="way"
-              class:letters={way.kind === 'letters'}
+              class={['way', { letters: way.kind === 'letters' }]}
               d={way.path}
               style:stroke-width={width(rate)}
             />
@@ -131,10 +133,10 @@
         {/each}
       </svg>
       {#each picture.parts as part (part.id)}
-        {@const queue = part.kind === 'queue' ? queues.get(part.name) : undefined}
-        {@const trouble = troubleOf(part)}
-        {@const one = feeds.get(part.id)}
-        {@const clocks = things.schedules.get(part.name)}
+        {const queue = $derived(part.kind === 'queue' ? queues.get(part.name) : undefined)}
+        {const trouble = $derived(troubleOf(part))}
+        {const one = $derived(feeds.get(part.id))}
+        {const clocks = $derived(things.schedules.get(part.name))}
         <a
           class="part {part.kind === 'link' ? 'subscription' : part.kind} {trouble?.severity ?? ''}"
           title={trouble && `${trouble.title}\n${trouble.why}`}
@@ -177,7 +179,7 @@
               {@render marks(part)}
             </span>
           {:else if part.kind === 'link'}
-            {@const rate = linkRate(part.name)}
+            {const rate = $derived(linkRate(part.name))}
             <span class="small muted number">
               {rate === undefined ? '–' : pace(rate) + language.text.perSecond}
             </span>
@@ -189,7 +191,7 @@
               {text.ready}
             </span>
           {:else if one}
-            {@const taken = wayOf(one)}
+            {const taken = $derived(wayOf(one))}
             <span class="row small muted">
               {#if inForce(one).length > 0}
                 <span class="sign"><Icon name="plugins" size={12} /></span><span
@@ -208,11 +210,10 @@
         </a>
       {/each}
       {#each picture.ways as way, at (at)}
-        {@const rate = way.of && rateOf(way.of)}
+        {const rate = $derived(way.of && rateOf(way.of))}
         {#if way.shift || (way.of?.place && rate?.perSecond)}
           <span
-            class="rate number"
-            class:far={!isNear(way)}
+            class={['rate number', { far: !isNear(way) }]}
             style:left="{way.label.x}px"
             style:top="{way.label.y}px"
           >

@@ -7,6 +7,7 @@
   import { speed } from '../../past.svelte'
   import { inForce, rule } from '../../pipeline'
   import { link } from '../../route.svelte'
+  import { topologyText } from '../../text/topology'
   import Icon from '../../ui/Icon.svelte'
   import LinkSection from '../link/Section.svelte'
   import VersionTag from '../routing/VersionTag.svelte'
@@ -16,7 +17,7 @@
 
   let { things, sources }: { things: Things; sources: Map<string, string[]> } = $props()
 
-  const text = $derived(language.text.topology)
+  const text = $derived(topologyText())
   const queues = $derived(new Map(things.queues.map((queue) => [queue.name, queue])))
   const own = (topic: string) => things.subscriptions.filter((one) => one.topic === topic)
 </script>
@@ -42,7 +43,7 @@
       </a>
       <ul>
         {#each own(topic.name) as one (one.name)}
-          {@const taken = wayOf(one)}
+          {const taken = $derived(wayOf(one))}
           <li>
             <span class="row spread">
               <a class="cut" href={link(['topics', topic.name, one.name])}>{one.name}</a><VersionTag
@@ -57,7 +58,7 @@
             </span>
             <ul>
               {#each exits(one, things.impact) as place, at (at)}
-                {@const queue = place.queue ? queues.get(place.queue) : undefined}
+                {const queue = $derived(place.queue ? queues.get(place.queue) : undefined)}
                 <li class="row spread">
                   <a
                     class="link cut"

@@ -99,30 +99,6 @@ export const cluster = {
   moveBegun: (queue: string) => `Moving ${queue}`,
 }
 
-export const schedules = {
-  create: 'New schedule',
-  none: 'No schedules yet',
-  noneWhy: 'A schedule publishes an event periodically, like a cron job inside the broker.',
-  when: 'When',
-  every: (span: string) => `every ${span}`,
-  to: 'To',
-  next: 'Next',
-  on: 'Enabled',
-  onLabel: (name: string) => `${name} is enabled`,
-  in: (span: string) => `in ${span}`,
-  due: 'now',
-  atTimes: 'At set times',
-  again: 'At intervals',
-  cronHelp: 'minute, hour, day, month, weekday',
-  zone: 'Time zone',
-  seconds: 'Interval in seconds',
-  secondsHelp: '3600 runs at the start of every hour.',
-  event: 'Event',
-  eventHelp: 'A type is required. The broker adds id, time and source.',
-  delete: 'Delete schedule',
-  deleteWhy: 'The schedule stops publishing events.',
-}
-
 export const find = {
   title: 'Search',
   placeholder: 'Page, queue, topic, or an event’s ID, subject or key',

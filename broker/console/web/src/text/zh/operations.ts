@@ -91,30 +91,6 @@ export const cluster = {
   moveBegun: (queue: string) => `${queue} 正在迁移`,
 }
 
-export const schedules = {
-  create: '新建定时任务',
-  none: '还没有定时任务',
-  noneWhy: '定时任务反复发布一个事件，就像不需要服务器的 cron。',
-  when: '时间',
-  every: (span: string) => `每 ${span}`,
-  to: '目标',
-  next: '下一次',
-  on: '启用',
-  onLabel: (name: string) => `启用 ${name}`,
-  in: (span: string) => `${span}后`,
-  due: '现在',
-  atTimes: '在指定时间',
-  again: '按固定间隔',
-  cronHelp: '分、时、日、月、星期',
-  zone: '时区',
-  seconds: '两次事件之间的秒数',
-  secondsHelp: '3600 表示每个整点。',
-  event: '事件',
-  eventHelp: '必须有 type。服务器会补上 id、time 和 source。',
-  delete: '删除定时任务',
-  deleteWhy: '它不再发布事件。',
-}
-
 export const find = {
   title: '查找',
   placeholder: '页面、队列、主题，或事件的 id、subject、键',

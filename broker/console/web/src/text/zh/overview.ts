@@ -53,15 +53,3 @@ export const example = {
   present: '这台服务器正在运行示例。',
   making: '正在创建…',
 }
-
-export const topology = {
-  focus: '主题',
-  allTopics: '全部主题',
-  asList: '列表',
-  asPicture: '图形',
-  ready: '待消费',
-  schedules: (names: string) => `定时发布：${names}`,
-  cut: (shown: number, all: number) =>
-    `图中显示了 ${whole(all)} 个主题中的 ${shown} 个。选择一个主题，查看它的事件去向。`,
-  about: '数字是最近一分钟的每秒事件数。≈ 表示根据最新事件估算。',
-}
