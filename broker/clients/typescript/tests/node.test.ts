@@ -170,7 +170,8 @@ test('errors do not keep the bytes of their events', async () => {
     const errors = await Promise.all(Array.from({ length: 20 }, send))
     await client.close()
     server.close()
-    for (let round = 0; round < 3; round++) await setTimeout(100).then(gc)
+    // With any argument, gc collects only the young generation.
+    for (let round = 0; round < 3; round++) await setTimeout(100).then(() => gc())
     console.log(errors.length, Math.floor(process.memoryUsage().arrayBuffers / 900_000))`
   const flags = ['--expose-gc', '--input-type=module', '--eval', program]
   assert.equal((await promisify(execFile)(process.execPath, flags)).stdout, '20 0\n')
