@@ -411,7 +411,7 @@ impl Client {
             builder = builder.header("millrace-account", account);
         }
         for (name, value) in headers {
-            builder = builder.header(*name, *value);
+            builder = builder.header(*name, value.as_bytes());
         }
 
         builder

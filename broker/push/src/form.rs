@@ -145,7 +145,7 @@ fn headers(event: &Event) -> HeaderMap {
     }
 
     let media_type = match (&event.content_type, &event.data) {
-        (Some(media_type), _) => HeaderValue::try_from(media_type).ok(),
+        (Some(media_type), _) => HeaderValue::from_bytes(media_type.as_bytes()).ok(),
         (None, Data::Json(_)) => Some(HeaderValue::from_static("application/json")),
         (None, _) => None,
     };

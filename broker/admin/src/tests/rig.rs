@@ -215,7 +215,7 @@ impl Node {
             request = request.header("host", "localhost");
         }
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         self.send(request.body(Full::new(body.into())).expect("a request"))
             .await

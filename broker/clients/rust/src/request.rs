@@ -134,7 +134,7 @@ impl Request {
         self.change(|mut call| {
             let header = HeaderName::try_from(name)
                 .ok()
-                .zip(HeaderValue::try_from(value).ok());
+                .zip(HeaderValue::from_bytes(value.as_bytes()).ok());
             let (name, value) = header.ok_or_else(|| Error::invalid("a header is invalid"))?;
             call.headers.insert(name, value);
             Ok(call)

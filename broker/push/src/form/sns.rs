@@ -120,7 +120,8 @@ fn headers(id: &str, wrapped: Option<&str>, push: &Push) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for (name, value) in values {
         // An id that a producer chose may not be a valid header value.
-        if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
+        if let Some(value) = value.and_then(|value| HeaderValue::from_bytes(value.as_bytes()).ok())
+        {
             headers.insert(name, value);
         }
     }
@@ -208,6 +209,13 @@ mod tests {
         let headers = parcel.headers.iter().map(header);
         let own = headers.filter(|it| it.starts_with("x-amz") || it.starts_with("content"));
         (parcel.body, own.collect())
+    }
+
+    #[test]
+    fn an_id_outside_of_ascii_keeps_its_header() {
+        let event = json!({"specversion": "1.0", "id": "é7", "source": "/s", "type": "t"});
+        let parcel = parcel(message(&event), &push("sns"), &|_, _| true);
+        assert_eq!(parcel.headers["x-amz-sns-message-id"], "é7".as_bytes());
     }
 
     #[test]

@@ -250,8 +250,7 @@ fn exceeded_limit(error: &Error, call: FailedCall<'_>) -> Option<(&'static str, 
         return Some((OUT_OF_MEMORY, limit));
     }
 
-    // The type of this error is private to wasmtime.
-    if trap.is_none() && format!("{error:#}").contains("fuel allocated for hostcalls") {
+    if trap == Some(&Trap::HostcallFuelExhausted) {
         let bytes = size(call.limits.output_bytes_max);
         let limit = format!("limit of {bytes} on bytes passed to the host");
         return Some(("plugin_output_too_large", limit));

@@ -10,8 +10,9 @@ mod clocks;
 mod io;
 mod random;
 
-use wasmtime::component::{Component, Linker, LinkerInstance, Resource};
-use wasmtime::{Result, StoreContextMut};
+use wasmtime::component::types::ComponentItem;
+use wasmtime::component::{Component, Linker, LinkerInstance, Resource, ResourceType};
+use wasmtime::{Engine, Result, StoreContextMut};
 
 use crate::runtime::contract::LOG;
 use crate::runtime::guest::Guest;
@@ -55,14 +56,15 @@ pub(crate) fn is_offered(name: &str) -> bool {
 pub(crate) fn linker(linker: &Linker<Guest>, component: &Component) -> Result<Linker<Guest>> {
     let mut linker = linker.clone();
     let kind = component.component_type();
-    let imports = kind.imports(component.engine()).map(|(name, _)| name);
-    let names: Vec<&str> = imports.collect();
-    if !names.iter().any(|name| is_offered(name)) {
+    let engine = component.engine();
+    if !kind.imports(engine).any(|(name, _)| is_offered(name)) {
         return Ok(linker);
     }
-    for name in names {
+    for (name, import) in kind.imports(engine) {
         if is_offered(name) {
-            link(&mut linker.instance(name)?, name)?;
+            let mut interface = linker.instance(name)?;
+            link_resources(&mut interface, &import.ty, engine)?;
+            link(&mut interface, name)?;
         } else if name.starts_with("millrace:plugin/log@") && name != LOG {
             // Below, every import that is not linked under its exact name becomes a trap.
             linker.instance(name)?.func_wrap("write", Guest::log)?;
@@ -70,6 +72,23 @@ pub(crate) fn linker(linker: &Linker<Guest>, component: &Component) -> Result<Li
     }
     linker.define_unknown_imports_as_traps(component)?;
     Ok(linker)
+}
+
+/// Gives each resource of an imported interface the type of a [`Handle`].
+fn link_resources(
+    interface: &mut LinkerInstance<'_, Guest>,
+    import: &ComponentItem,
+    engine: &Engine,
+) -> Result<()> {
+    let ComponentItem::ComponentInstance(instance) = import else {
+        return Ok(());
+    };
+    for (name, export) in instance.exports(engine) {
+        if matches!(export.ty, ComponentItem::Resource(_)) {
+            interface.resource(name, ResourceType::host::<()>(), |_, _| Ok(()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Links the implemented functions of an interface. The others trap.

@@ -190,7 +190,7 @@ impl Token {
 
 /// A value that stays out of logs, and out of the compression tables of HTTP/2.
 fn sensitive(text: String) -> Option<HeaderValue> {
-    let mut value = HeaderValue::try_from(text).ok()?;
+    let mut value = HeaderValue::try_from(text.into_bytes()).ok()?;
     value.set_sensitive(true);
     Some(value)
 }
