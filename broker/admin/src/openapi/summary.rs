@@ -9,6 +9,7 @@ const SUMMARIES: &[(&str, &str)] = &[
     ("diagnose", "Diagnose a queue"),
     ("diagnose_all", "List what needs attention"),
     ("dry_run", "Validate configuration changes without making them"),
+    ("erase", "Erase selected events and their messages, one step at a time"),
     ("extend", "Extend leases"),
     ("find_console", "Redirect to the web console"),
     ("find_docs", "Redirect to the manual"),

@@ -204,14 +204,14 @@ pub const CODES: &[Code] = &[
         .fix("Choose a dead-letter queue that has no dead-letter queue of its own."),
     code(409, "dead_letter_not_allowed", "The dead-letter queue does not accept dead letters from this queue.")
         .fix("Add the queue to `dead_letter_sources` of the dead-letter queue."),
-    code(409, "erasure_too_broad", "An erasure selects more than a tenth of a topic's retained events.")
-        .fix("Check the selection with `millrace erase --dry-run`. If it is right, add `--allow-broad`."),
     code(409, "default_account_only", "Only the default account, which owns the broker, can have alarms on nodes and groups.")
         .fix("Ask the broker's operator to create the alarm without `--account`."),
     code(409, "deployment_ended", "The deployment has ended.")
         .fix("`millrace plugin history TOPIC/SUBSCRIPTION` shows its outcome."),
     code(409, "deployment_open", "The subscription or admission has a canary or a state migration in progress.")
         .fix("End the canary first: `millrace plugin promote TOPIC/SUBSCRIPTION` or `millrace plugin rollback TOPIC/SUBSCRIPTION`. A migration ends by itself."),
+    code(409, "erasure_too_broad", "An erasure selects more than a tenth of a topic's retained events.")
+        .fix("Check the selection with `millrace erase --dry-run`. If it is right, add `--allow-broad`."),
     code(409, "events_not_stored", "A subscription runs from events that the topic would not retain.")
         .fix("`detail` gives the reason. The topic needs `retention_bytes`, and events from another topic are not retained."),
     code(409, "groups_differ", "A topic of a transaction is in a different data group than its queue, or would be after a move.")

@@ -240,7 +240,8 @@ mod tests {
     #[test]
     fn every_change_through_a_subscription_needs_link_put() {
         let needing = |requirement| actions(Requirement::for_subscription, requirement);
-        assert_eq!(needing(None), "list get");
+        // An erasure removes copies from every subscription, and has its own right.
+        assert_eq!(needing(None), "list get erase");
         assert_eq!(needing(Some(Requirement::PeekTopic)), "peek");
         assert_eq!(needing(Some(Requirement::BrokerOnly)), "");
     }
