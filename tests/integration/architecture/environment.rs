@@ -59,7 +59,7 @@ fn tests_parse_command_lines_without_variables() {
 #[test]
 fn a_process_gets_only_the_listed_variables() {
     let executable = std::env::current_exe().unwrap();
-    let target = executable.ancestors().nth(3).unwrap().to_str().unwrap();
+    let target = executable.ancestors().nth(6).unwrap().to_str().unwrap();
     let list = include_str!("../../support/variables").replace("{target}", target);
     let printed = Cli::program("env").ok();
     for variable in printed.lines() {

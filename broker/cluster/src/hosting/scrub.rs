@@ -65,7 +65,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         let mut standing = Standing::new(&node, cut);
         match carry_out(&node, cut, &mut standing).await {
             Ok(()) => {
-                tracing::info!(as_of = %cut.at, took = ?began.elapsed(), "scrubbed all files")
+                tracing::info!(as_of = %cut.at, took = ?began.elapsed(), "scrubbed all files");
             }
             Err(Abandoned) => standing.withdraw().await,
         }

@@ -71,7 +71,6 @@ impl ProbeResponder {
     }
 
     /// Stops the task, and returns the listener for [`crate::serve`].
-    #[must_use]
     pub fn end(self) -> BoxFuture<'static, Listener> {
         drop(self.stop);
         Box::pin(async { self.task.await.expect("the task is never aborted") })

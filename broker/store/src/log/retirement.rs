@@ -12,20 +12,11 @@ use crate::disk;
 use crate::fault::IoFault;
 use crate::log::op::Action;
 use crate::log::segment::{create_zeroed, parse_live_name, sync_dir};
-use crate::log::state::State;
+use crate::log::state::{Retirement, State};
 use crate::log::{GroupLog, Log, LogError, SegmentId};
 
 /// The name of a spare's replacement while it is zeroed. A start deletes it.
 const REPLACEMENT: &str = "scrub.new";
-
-/// The segments that a scrub has retired.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Retirement {
-    /// The last of them; `None` while it is not chosen, and all segments count as retired.
-    last: Option<SegmentId>,
-    /// Whether the groups must purge their entries in them now.
-    is_due: bool,
-}
 
 impl State {
     /// Returns whether the file of `segment` must not be reused.

@@ -10,7 +10,6 @@ use crate::fault::Damage;
 use crate::log::group_state::GroupState;
 use crate::log::op::{Action, Effect, Op};
 use crate::log::pinned::PinnedSegments;
-use crate::log::retirement::Retirement;
 use crate::log::segment::{SegmentFile, Spare};
 use crate::log::tail::Tail;
 use crate::log::{
@@ -54,6 +53,15 @@ pub(crate) enum Work {
     },
     /// The queue is empty and the log is closing.
     Close,
+}
+
+/// The segments that a scrub has retired. See `retirement`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retirement {
+    /// The last of them; `None` while it is not chosen, and all segments count as retired.
+    pub(super) last: Option<SegmentId>,
+    /// Whether the groups must purge their entries in them now.
+    pub(super) is_due: bool,
 }
 
 pub(crate) struct State {

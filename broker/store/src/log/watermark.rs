@@ -174,17 +174,17 @@ fn decode(slot: &[u8]) -> Option<(u64, Mark)> {
     if group_count > GROUPS_MAX || crc32c::crc32c(&slot[..end]) != u32_at(slot, end) {
         return None;
     }
-    let decode_group = |bytes: &[u8]| {
+    let decode_group = |bytes: &[u8; GROUP_BYTES]| {
         let last = LogId::new(u64_at(bytes, 4), u64_at(bytes, 12));
         let has_entry = last.index != u64::MAX;
         (GroupId(u32_at(bytes, 0)), has_entry.then_some(last))
     };
-    let groups = slot[HEAD_BYTES..end].chunks_exact(GROUP_BYTES);
+    let (groups, _) = slot[HEAD_BYTES..end].as_chunks::<GROUP_BYTES>();
     let mark = Mark {
         log: u64_at(slot, 16),
         segment: SegmentId(u64_at(slot, 24)),
         offset: u32::try_from(u64_at(slot, 32)).ok()?,
-        groups: groups.map(decode_group).collect(),
+        groups: groups.iter().map(decode_group).collect(),
     };
     Some((u64_at(slot, 8), mark))
 }

@@ -23,7 +23,7 @@ type Messages = BTreeMap<(usize, char, char), usize>;
 fn outputs(script: &str, (id, kind): (usize, usize)) -> Option<Messages> {
     let part: Vec<char> = script.split(',').nth(kind).unwrap().chars().collect();
     let mut messages = Messages::new();
-    for output in part.chunks_exact(2) {
+    for output in part.as_chunks::<2>().0 {
         let data = Some(output[1]).filter(char::is_ascii_digit);
         *messages
             .entry((id, output[0], data.unwrap_or('S')))

@@ -144,6 +144,6 @@ mod tests {
         assert_eq!(spans(vec![]), []);
         let far = 5 + TRANSIT_MS;
         assert_eq!(spans(vec![far + 1, 4, 5]), [4..=5, far + 1..=far + 1]);
-        assert_eq!(spans(vec![far, 5, 4]), [4..=far]);
+        assert_eq!(spans(vec![far, 5, 4]), [RangeInclusive::new(4, far)]);
     }
 }

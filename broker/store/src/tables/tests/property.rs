@@ -69,7 +69,7 @@ fn key(n: u8) -> Vec<u8> {
         0..20 => [&[b'm'; 24][..], &[n]].concat(),
         // Sequence keys that are adjacent, and some that are far apart.
         20..110 => sequenced(b'e', 40 + u64::from(n)),
-        _ => sequenced([b'o', b'p'][usize::from(n % 2)], 1 << (n - 110)),
+        _ => sequenced(b"op"[usize::from(n % 2)], 1 << (n - 110)),
     }
 }
 
