@@ -2,6 +2,7 @@
 
 pub(crate) mod alarms;
 pub(crate) mod explained;
+mod field_changes;
 mod find;
 pub(crate) mod history;
 pub(crate) mod history_of_exits;

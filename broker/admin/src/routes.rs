@@ -9,6 +9,7 @@ use millrace_gateway::http::route::{READ_ERRORS, Route, WRITE_ERRORS, delete, ge
 use millrace_gateway::http::router::Router;
 use millrace_model::auth::access::{PolicyConfig, ResourcePolicyConfig};
 use millrace_model::catalog::{Named, Queue, Topic};
+use millrace_model::config::lookup::TableShape;
 use millrace_model::messaging::erasure::{ErasureRequest, ErasureStep};
 use millrace_model::observe::alarm::AlarmConfig;
 use millrace_model::rollout::backtest::Backtest;
@@ -137,6 +138,7 @@ fn table() -> Vec<Route> {
         get("/v1/lookups", "list_lookups", lookup::list).query(PAGE).returns::<Page<LookupView<'_>>>(200).errors(READ),
         get("/v1/lookups/{lookup}", "get_lookup", lookup::show).returns::<LookupView<'_>>(200).errors(READ),
         get("/v1/lookups/{lookup}/versions/{version}", "get_lookup_version", lookup::show_version).query(lookup::SHOW).returns::<LookupVersionView<'_>>(200).or_returns_rows().errors(READ_ERRORS),
+        get("/v1/lookups/{lookup}/versions/{version}/shape", "get_lookup_shape", lookup::show_shape).returns::<TableShape>(200).errors(READ_ERRORS),
         put("/v1/lookups/{lookup}/versions/{version}", "put_lookup_version", lookup::put_version).query(lookup::PUT).takes_rows().returns::<LookupVersionView<'_>>(200).returns::<LookupVersionView<'_>>(201).errors(CHANGE),
         delete("/v1/lookups/{lookup}/versions/{version}", "delete_lookup_version", lookup::delete).returns_nothing(204).errors(DELETE),
     ]

@@ -193,6 +193,26 @@ impl Filter {
         matches!(self.rule, Rule::Values(Scope::Data, _))
     }
 
+    /// The properties on which the filter depends, each with its scope. Those that it allows to be
+    /// absent are left out.
+    #[must_use]
+    pub fn needed_properties(&self) -> Vec<(Scope, &str)> {
+        let (scope, policy) = match &self.rule {
+            Rule::Tags(_) => return vec![(Scope::Attributes, "tags")],
+            Rule::Keys(_) => return vec![(Scope::Attributes, "routingkey")],
+            Rule::Attributes(policy) => (Scope::Attributes, policy),
+            Rule::Values(scope, policy) => (*scope, policy),
+        };
+
+        let mut properties = Vec::new();
+        policy.each_test(&mut |test| {
+            if !test.takes_absence() {
+                properties.push((scope, &*test.place));
+            }
+        });
+        properties
+    }
+
     /// The policy, if the filter has one and it looks at `scope`.
     fn policy(&self, scope: Scope) -> Option<&Policy> {
         match &self.rule {

@@ -24,7 +24,7 @@ mod versions;
 pub use archive::{ArchiveUse, FormerSubscription, WholeEntry};
 pub use arrival::Arrival;
 pub use changes::{ChangeCursor, ChangeMember, Changes, Interruption, RedoTotals, RoutingChange};
-pub use lookups::{LookupUse, PinRole};
+pub use lookups::{LookupUsage, LookupUse, PinRole};
 pub use movable::Movable;
 pub use moves::{MoveCause, MoveRequest};
 pub use named::*;

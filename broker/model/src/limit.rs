@@ -35,8 +35,14 @@ pub const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Most events in one request (`docs/reference/api.md`, Events).
 pub const REQUEST_EVENTS_MAX: usize = 1_000;
 
-/// Most records of a split body: more than 2 MiB of lines as short as `{"n":1}`.
+/// Largest split body after decompression, in bytes. It is stored in parts of the size of a request.
+pub const SPLIT_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Most records of a small split body: more than 2 MiB of lines as short as `{"n":1}`.
 pub const SPLIT_RECORDS_MAX: usize = 300_000;
+
+/// A large split body may have one record for each so many of its bytes.
+pub const SPLIT_BYTES_PER_RECORD_MIN: usize = 32;
 
 /// Most bytes of attributes that the headers of a split add to all its events together.
 pub const SPLIT_ATTRIBUTE_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -134,9 +134,12 @@ pub(crate) fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Dur
     }
 
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    let pause = match text.trim().parse() {
-        Ok(seconds) => Duration::from_secs(seconds),
-        Err(_) => {
+    // Some servers send decimals, which the RFC does not allow.
+    let pause = match text.trim().parse::<f64>() {
+        Ok(seconds) if seconds.is_finite() && seconds >= 0.0 => {
+            Duration::from_secs_f64(seconds.min(RETRY_AFTER_MAX.as_secs_f64()))
+        }
+        _ => {
             let date = httpdate::parse_http_date(text).ok()?;
             date.duration_since(SystemTime::now()).unwrap_or_default()
         }

@@ -109,6 +109,7 @@ pub use observe::live_streams::LiveStreamPermit;
 pub use observe::plugin_log::LogRequest;
 pub use observe::push_attempts::MergedPushHistory;
 pub use observe::ranking::Ranking;
+pub use observe::retention::describe_cut_retention;
 pub use observe::webhook_refusals::MergedRefusals;
 pub use rollout::Rollout;
 pub use rollout::changes::ChangeStatus;

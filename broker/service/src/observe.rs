@@ -4,6 +4,7 @@ pub(crate) mod alarms;
 pub(crate) mod diagnosis;
 pub(crate) mod explain;
 pub(crate) mod explanation;
+mod field_changes;
 mod follow;
 pub(crate) mod history;
 mod links;
@@ -12,6 +13,7 @@ pub(crate) mod plugin_log;
 pub(crate) mod push_attempts;
 pub(crate) mod ranking;
 pub(crate) mod reports;
+pub(crate) mod retention;
 mod survey;
 mod timeline;
 pub(crate) mod webhook_refusals;
@@ -48,6 +50,7 @@ pub struct ObserveState {
     surveys: survey::Surveys,
     plugin_runs: reports::plugin_runs::RecentRuns,
     early_drops: reports::early_drops::EarlyDrops,
+    field_changes: field_changes::FieldChanges,
     live_streams: Arc<LiveStreams>,
     /// Limits the requests that wait for plugin log lines.
     log_readers: Semaphore,
@@ -92,6 +95,7 @@ impl ObserveState {
             surveys: survey::Surveys::default(),
             plugin_runs: reports::plugin_runs::RecentRuns::default(),
             early_drops: reports::early_drops::EarlyDrops::default(),
+            field_changes: field_changes::FieldChanges::default(),
             live_streams: Arc::default(),
             log_readers: Semaphore::new(plugin_log::READERS_MAX),
             alarm_checks: Semaphore::new(1),

@@ -279,13 +279,14 @@ mod tests {
         let mut file = Vec::new();
         for (object, count) in stat_counts() {
             let stored_count = match object {
-                Object::Topic => count - 1,
+                Object::Topic => count - 3,
                 Object::Node => 9,
                 _ => count,
             };
             varint::put(&mut file, stored_count);
         }
-        (0..QueueStats::COUNT + TopicStats::COUNT).for_each(|_| varint::put(&mut file, 0));
+        // No sampled periods, and zero sums for deleted queues and topics.
+        (0..=QueueStats::COUNT + TopicStats::COUNT - 3).for_each(|_| varint::put(&mut file, 0));
         put_series(&mut file, StatsKey::Node(1), &Series::new(1_000, &[7; 9]));
 
         let history = read(&mut Reader(&file), History::new(1 << 20)).expect("a history");

@@ -5,7 +5,7 @@ mod shippers;
 use millrace_tests::{Broker, Client, TestResponse};
 use serde_json::{Value, json};
 
-use crate::scene::{BATCH, get, jq, queue, queue_with, receive, subscribe, topic};
+use crate::scene::{BATCH, consume, get, jq, queue, queue_with, receive, subscribe, topic};
 
 const TOPIC: &str = "/v1/topics/t/messages?split=true";
 const QUEUE: &str = "/v1/queues/q/messages?split=true";
@@ -135,4 +135,23 @@ fn the_settings_for_third_parties_need_format_5() {
         let refusal = client.put(&format!("/v1/{kind}/x"), &config);
         assert_eq!(refusal.code(), "upgrade_first", "{config}");
     }
+}
+
+#[test]
+fn a_split_of_large_records_is_stored_in_order_up_to_32_mib() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "q");
+    let line = |number: u32| json!({"n": number, "text": "x".repeat(500_000)}).to_string() + "\n";
+    let lines = |count| String::from_iter((0..count).map(line));
+
+    post(&client, QUEUE, &[], &lines(68)).refused(413, "batch_too_large");
+    let summary = post(&client, QUEUE, &[], &lines(67)).with(200).json();
+    assert_eq!(summary["accepted"], 67);
+
+    let messages = consume(&client, "q", 67);
+    let numbers = messages
+        .iter()
+        .map(|message| &message["event"]["data"]["n"]);
+    assert!(numbers.eq(&Vec::from_iter((0..67).map(Value::from))));
 }

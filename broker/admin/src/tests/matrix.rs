@@ -157,6 +157,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("list_lookups", &["lookup:list lookup/*"]),
     ("get_lookup", &["lookup:get lookup/k"]),
     ("get_lookup_version", &["lookup:get lookup/k"]),
+    ("get_lookup_shape", &["lookup:use lookup/k"]),
     ("put_lookup_version", &["lookup:put lookup/k"]),
     ("delete_lookup_version", &["lookup:delete lookup/k"]),
     ("check_plugin", &["plugin:check plugin/"]),

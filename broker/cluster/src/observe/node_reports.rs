@@ -407,6 +407,15 @@ pub(crate) async fn own_report(node: &Node) -> Report {
     report
 }
 
+/// As [`own_report`], with the counts that the wire form of a report lacks.
+pub(crate) async fn own_full_report(node: &Node) -> Reply {
+    let report = own_report(node).await;
+    let topics = report.counts.topics.iter();
+    let fed = topics.filter(|(_, arrivals)| arrivals.forwarded > 0);
+    let forwarded = Vec::from_iter(fed.map(|(topic, arrivals)| (*topic, arrivals.forwarded)));
+    Reply::FullReport(Box::new(report), forwarded)
+}
+
 /// This node's use of system resources.
 fn usage(node: &Node) -> Usage {
     Usage {
@@ -456,9 +465,20 @@ pub(crate) async fn reports(node: &Node) -> BTreeMap<u64, Option<Report>> {
 
 async fn report_of(node: &Node, member: u64) -> Option<Report> {
     let before = platform::time_of_day_ms();
-    let Reply::Report(mut report) = ask(node, member, &Request::Report).await? else {
-        return None;
+    let request = if node.catalog().has(Feature::FieldChanges) {
+        Request::FullReport
+    } else {
+        Request::Report
     };
+    let (mut report, forwarded) = match ask(node, member, &request).await? {
+        Reply::Report(report) => (report, Vec::new()),
+        Reply::FullReport(report, forwarded) => (report, forwarded),
+        _ => return None,
+    };
+    for (topic, events) in forwarded {
+        report.counts.topics.entry(topic).or_default().forwarded = events;
+    }
+
     let after = platform::time_of_day_ms();
     report.node.clock_offset = apart(report.at.0, before, after) * 1_000;
     Some(*report)

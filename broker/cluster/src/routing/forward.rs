@@ -161,6 +161,8 @@ pub(crate) enum Request {
     Echo,
     /// As [`Request::Vitals`], with a response that fits into a small packet.
     BriefVitals,
+    /// As [`Request::Report`], with the forwarded events of each topic. Since format 7.
+    FullReport,
 }
 
 impl Request {
@@ -300,6 +302,7 @@ pub(crate) enum Reply {
     RowDigests(Option<BTreeMap<u64, Digest>>),
     /// The bytes of the request follow.
     Echo,
+    FullReport(Box<Report>, Vec<(TopicId, u64)>),
 }
 
 /// The wire form of a [`QueryResponse`]. The catalog and audits are never sent.

@@ -229,7 +229,7 @@ impl Test {
             .any(|condition| condition.matches(leaf))
     }
 
-    fn takes_absence(&self) -> bool {
+    pub(super) fn takes_absence(&self) -> bool {
         self.conditions.contains(&Condition::Absent)
     }
 }

@@ -98,7 +98,7 @@ where
         Ok(RouteMatch::NoPath) => responder.error_response(&not_found()),
         Ok(RouteMatch::InvalidUtf8) => responder.error_response(&invalid_utf8()),
         Ok(RouteMatch::NoMethod(allow)) => {
-            responder.error_response(&method_not_allowed().with(ALLOW, allow.clone()))
+            responder.error_response(&method_not_allowed(&head, allow))
         }
         Err(failure) => responder.error_response(&failure),
     };
@@ -382,9 +382,15 @@ fn invalid_utf8() -> Failure {
     bad_name("path", "the path is not valid percent-encoded UTF-8")
 }
 
-fn method_not_allowed() -> Failure {
-    let detail = "the path does not support this method: the Allow header lists the supported ones";
-    Failure::new("method_not_allowed", detail)
+/// Names the methods in the detail too, since curl shows no headers.
+fn method_not_allowed(head: &http::request::Parts, allow: &HeaderValue) -> Failure {
+    let methods = allow.to_str().unwrap_or_default();
+    let mut detail = format!("the path does not support this method, only {methods}");
+    let path = head.uri.path();
+    if head.method == http::Method::POST && ["/v1/topics", "/v1/queues"].contains(&path) {
+        detail += &format!("; create one with PUT {path}/NAME");
+    }
+    Failure::new("method_not_allowed", detail).with(ALLOW, allow.clone())
 }
 
 /// Returns the failure for a request that hyper could not parse, and rejected with `status`.

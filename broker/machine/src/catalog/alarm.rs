@@ -96,8 +96,9 @@ impl CatalogEdit<'_> {
         let rule = &alarm.settings.config;
         let firing = evaluation.firing;
         let mut last = evaluation.last;
+        let notifiers = self.notifiers_of(&alarm);
         for changes in evaluation.transitions {
-            last = self.append_record(name, rule, evaluation.at, changes, &rule.notify);
+            last = self.append_record(name, rule, evaluation.at, changes, &notifiers);
         }
         self.set_status(name, Some(AlarmStatus { firing, last }));
         Ok(Outcome::AlarmNoted(last))
@@ -168,10 +169,33 @@ impl CatalogEdit<'_> {
         if !objects.is_empty() {
             let changes = AlarmChanges::new(NewsKind::Cleared, false, objects);
             let rule = &alarm.settings.config;
-            self.append_record(&alarm.name, rule, self.at(), changes, &rule.notify);
+            let notifiers = self.notifiers_of(alarm);
+            self.append_record(&alarm.name, rule, self.at(), changes, &notifiers);
         }
 
         self.set_status(&alarm.name, None);
+    }
+
+    /// The notifiers that an alarm lists, and for a built-in one, those that get all of these.
+    fn notifiers_of(&self, alarm: &Alarm) -> Vec<Name> {
+        let mut names = alarm.settings.config.notify.clone();
+        let account = alarm.name.account();
+        let notifiers = self.catalog.notifiers.values();
+        let general = Vec::from_iter(notifiers.filter(|notifier| {
+            notifier.settings.config.built_in_alarms
+                && notifier.name.account() == account
+                && !names.contains(&notifier.name)
+        }));
+        if general.is_empty() {
+            return names;
+        }
+
+        let defaults = alarm::shipped(self.catalog.version);
+        let mut built_in = built_in_alarms(&defaults, account.unwrap_or_default());
+        if built_in.any(|default| default.name == alarm.name) {
+            names.extend(general.iter().map(|notifier| notifier.name.clone()));
+        }
+        names
     }
 
     /// Logs a test notification for a notifier.

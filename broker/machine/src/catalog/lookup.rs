@@ -69,22 +69,12 @@ impl CatalogEdit<'_> {
         let lookups = &self.catalog.lookups;
         check_limit("lookup versions", lookups.len(), limit::CATALOG_ITEMS_MAX)?;
 
-        let account = new.name.account();
-        let sizes_in_account = Vec::from_iter(
-            lookups
-                .values()
-                .filter(|stored| stored.name.account() == account)
-                .map(|stored| stored.bytes),
-        );
+        let usage = self
+            .catalog
+            .lookup_usage(new.name.account().unwrap_or_default());
         let versions_max = limit::ACCOUNT_LOOKUP_VERSIONS_MAX;
-        check_limit("lookup versions", sizes_in_account.len(), versions_max)?;
-
-        let bytes_max = limit::ACCOUNT_LOOKUP_BYTES_MAX;
-        if sizes_in_account.iter().sum::<u64>() + new.bytes > bytes_max {
-            let what = "MiB of stored lookups".to_owned();
-            return Err(Refusal::LimitReached(what, bytes_max >> 20));
-        }
-        Ok(())
+        check_limit("lookup versions", usage.versions, versions_max)?;
+        usage.check_room(new.bytes)
     }
 
     pub(super) fn delete_lookup(

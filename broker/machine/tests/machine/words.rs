@@ -338,6 +338,7 @@ fn lookup(line: &Line<'_>) -> LookupVersion {
         bytes: bytes.len() as u64,
         rows: 1,
         check_value: None,
+        key: None,
         uploaded_at: Timestamp(0),
     }
 }

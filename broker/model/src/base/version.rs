@@ -217,6 +217,12 @@ pub enum Feature {
     Erasure,
     /// The catalog orders scrubs, and nodes report the time as of which their files are clean.
     Scrubs,
+    /// Topics have the series of changed fields and forwarded events, which nodes report.
+    FieldChanges,
+    /// A notifier can get all built-in alarms.
+    BuiltInNotifiers,
+    /// A table records the name of its key, and an account can limit the bytes of its lookups.
+    TableShapes,
 }
 
 impl Feature {
@@ -238,7 +244,10 @@ impl Feature {
             | Self::DeclaredVersions
             | Self::History
             | Self::Erasure
-            | Self::Scrubs => FormatVersion(7),
+            | Self::Scrubs
+            | Self::FieldChanges
+            | Self::BuiltInNotifiers
+            | Self::TableShapes => FormatVersion(7),
             // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health

@@ -6,11 +6,61 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{Catalog, Subscription, Topic};
+use crate::base::account::Account;
 use crate::base::name::Name;
 use crate::base::refusal::Refusal;
 use crate::config::canary::Canary;
 use crate::config::lookup::LookupVersion;
 use crate::config::pipeline::PluginBinding;
+use crate::limit;
+
+/// What the lookups of one account take.
+#[derive(Clone, Copy, Debug)]
+pub struct LookupUsage {
+    /// The number of stored versions.
+    pub versions: usize,
+    /// Their bytes.
+    pub bytes: u64,
+    /// The limit of the bytes.
+    pub bytes_max: u64,
+}
+
+impl LookupUsage {
+    /// Refuses a new version of so many bytes if it does not fit.
+    ///
+    /// # Errors
+    /// `limit_reached`.
+    pub fn check_room(self, new_bytes: u64) -> Result<(), Refusal> {
+        if self.bytes + new_bytes <= self.bytes_max {
+            return Ok(());
+        }
+        let (what, max) = match self.bytes_max {
+            limit::ACCOUNT_LOOKUP_BYTES_MAX => ("MiB of stored lookups", self.bytes_max >> 20),
+            own => ("bytes of stored lookups (`lookup_bytes`)", own),
+        };
+        Err(Refusal::LimitReached(what.to_owned(), max))
+    }
+}
+
+impl Catalog {
+    /// Sums the lookups of an account. This must be the whole catalog, with full names.
+    #[must_use]
+    pub fn lookup_usage(&self, account: Account) -> LookupUsage {
+        let stored = self.lookups.values();
+        let own = stored.filter(|stored| stored.name.account().unwrap_or_default() == account);
+        let sizes = Vec::from_iter(own.map(|stored| stored.bytes));
+
+        let config = self.account(account);
+        let own_max = config.and_then(|config| config.limits.lookup_bytes);
+        LookupUsage {
+            versions: sizes.len(),
+            bytes: sizes.iter().sum(),
+            bytes_max: own_max
+                .unwrap_or(u64::MAX)
+                .min(limit::ACCOUNT_LOOKUP_BYTES_MAX),
+        }
+    }
+}
 
 /// Why a subscription or an admission pins a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]

@@ -2,6 +2,7 @@
 
 mod order;
 mod rows;
+mod shape;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::rows::InvalidRows;
+pub use self::shape::{Column, TableShape};
 pub use self::table::LookupTable;
 use crate::base::account::Account;
 use crate::base::digest;
@@ -84,6 +86,9 @@ pub struct LookupVersion {
     /// For a secret, the [`check_value`] of its rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check_value: Option<String>,
+    /// The name of the key's column in the file that a table was read from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
 }
 
 impl LookupVersion {

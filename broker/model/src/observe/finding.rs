@@ -186,6 +186,12 @@ pub enum Cause {
     PluginFails,
     /// A queue has had no event from a topic since a change.
     DeliveriesStopped,
+    /// A queue has had no event of one type since a change.
+    TypeStopped,
+    /// A field that a rule reads has vanished from many events, or has changed its type.
+    FieldChanged,
+    /// Many events violate a schema that only warns.
+    SchemaViolated,
     /// A guard has rolled a change back.
     ChangeRolledBack,
     /// A change is on trial, or waits for cursors.
@@ -240,6 +246,8 @@ pub enum Cause {
     FilterMayHaveChanged,
     /// Many jq rules of a topic begin with a test that a filter does faster.
     FiltersMissing,
+    /// A topic's size limit ends its retention early.
+    RetentionCutShort,
     /// An alarm is firing.
     AlarmFires,
     /// The queue is moving to another group.

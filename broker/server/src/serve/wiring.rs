@@ -160,6 +160,8 @@ fn run_jobs(
     let reports =
         |(service, nodes): (Service, _)| async move { service.observe().run_reports(nodes).await };
     supervisor.spawn("node_reports", (service.clone(), nodes), reports);
+    let samples = |service: Service| async move { service.observe().run_field_samples().await };
+    supervisor.spawn("field_samples", service.clone(), samples);
     let renewal = |service: Service| async move { service.auth().run_lease_renewal().await };
     supervisor.spawn("access_lease", service.clone(), renewal);
     if systemd::is_there() {

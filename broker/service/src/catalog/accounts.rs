@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use millrace_model::auth::user::{AccountConfig, CollaboratorConfig};
 use millrace_model::catalog::{Account, Collaborator};
-use millrace_model::{Name, Refusal, base::account};
+use millrace_model::{Feature, Name, Refusal, base::account};
 
+use crate::base::feature::check_feature;
 use crate::catalog::resource::{AuthorizedPut, NamedResource};
 use crate::{Context, ServiceError};
 
@@ -19,6 +20,10 @@ impl NamedResource for Account {
         config: &mut AccountConfig,
     ) -> Result<(), ServiceError> {
         change.api.auth().check_number(change.name)?;
+        if config.limits.lookup_bytes.is_some() {
+            let catalog = change.api.context.full_catalog();
+            check_feature(&catalog, Feature::TableShapes, "`lookup_bytes`")?;
+        }
         ServiceError::check(config.problems())
     }
 

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use millrace_lane::Lane;
-use millrace_model::catalog::{LookupUse, PinRole, SharedMap};
-use millrace_model::config::lookup::{LookupTable, LookupVersion, find_sealing_key};
+use millrace_model::catalog::{LookupUsage, LookupUse, PinRole, SharedMap};
+use millrace_model::config::lookup::{LookupTable, LookupVersion, TableShape, find_sealing_key};
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Catalog, GroupId, Name, Query, Refusal, limit};
 
@@ -136,22 +136,65 @@ impl CatalogApi<'_> {
         name: &Name,
         version: &str,
     ) -> Result<(Vec<u8>, MemoryReservation), ServiceError> {
+        let stored = self.find_table(principal, name, version).await?;
+
+        // A line is 10 bytes longer than its stored row, and the upload had at most the limit.
+        let lines_bytes = (stored.bytes + 10 * stored.rows).min(limit::LOOKUP_BYTES_MAX as u64);
+        let reservation = self.context.charge(lines_bytes as usize).await?;
+        let lines = self.read_table(&stored, LookupTable::to_lines).await?;
+        Ok((lines, reservation))
+    }
+
+    /// Describes the key and the columns of a table, with its first row.
+    ///
+    /// # Errors
+    /// As [`Self::lookup_rows`].
+    pub async fn lookup_shape(
+        self,
+        principal: Principal,
+        name: &Name,
+        version: &str,
+    ) -> Result<TableShape, ServiceError> {
+        let stored = self.find_table(principal, name, version).await?;
+        let _reservation = self.context.charge(stored.bytes as usize).await?;
+        let key = stored.key.clone();
+        self.read_table(&stored, |table| table.shape(key)).await
+    }
+
+    /// What the lookups of the caller's account take of its limit.
+    #[must_use]
+    pub fn lookup_usage(self) -> LookupUsage {
+        let catalog = self.context.full_catalog();
+        catalog.lookup_usage(self.context.account())
+    }
+
+    /// Returns a version whose rows the caller may read.
+    async fn find_table(
+        self,
+        principal: Principal,
+        name: &Name,
+        version: &str,
+    ) -> Result<Arc<LookupVersion>, ServiceError> {
         let stored = self.find_lookup(principal, Action::Use, name, version);
         let stored = stored.await?;
         if stored.is_secret() {
             let detail = format!("lookup {name:?} is secret: nobody may read its values");
             return Err(Refusal::with_code("forbidden", detail).into());
         }
+        Ok(stored)
+    }
 
-        // A line is 10 bytes longer than its stored row, and the upload had at most the limit.
-        let lines_bytes = (stored.bytes + 10 * stored.rows).min(limit::LOOKUP_BYTES_MAX as u64);
-        let reservation = self.context.charge(lines_bytes as usize).await?;
+    async fn read_table<T: Send + 'static>(
+        self,
+        stored: &LookupVersion,
+        read: impl FnOnce(&LookupTable) -> T + Send + 'static,
+    ) -> Result<T, ServiceError> {
         let query = Query::Component(stored.digest.clone());
         let bytes: Vec<u8> = self.context.read(GroupId::CATALOG, query).await??;
 
-        let convert = move || LookupTable::open(bytes.into()).map(|table| table.to_lines());
-        match LANE.run(self.context.account(), convert).await {
-            Ok(Some(lines)) => Ok((lines, reservation)),
+        let open = move || LookupTable::open(bytes.into()).map(|table| read(&table));
+        match LANE.run(self.context.account(), open).await {
+            Ok(Some(result)) => Ok(result),
             _ => Err(ServiceError::bug("a stored lookup cannot be read")),
         }
     }

@@ -53,6 +53,24 @@ pub trait SplitRecords: Sync {
 
     /// Tells the errors whose status makes a shipper repeat its request.
     fn retryable(&self) -> fn(&ServiceError) -> bool;
+
+    /// Whether the records are stored in one part.
+    fn is_one_part(&self) -> bool {
+        part_from(self, 0).end == self.count()
+    }
+}
+
+/// The part that begins at a record. It has the limits of a batch, and at least one record.
+fn part_from(records: &(impl SplitRecords + ?Sized), start: usize) -> Range<usize> {
+    let end_max = records.count().min(start + limit::REQUEST_EVENTS_MAX);
+    let mut bytes = 0;
+    for index in start..end_max {
+        bytes += records.bytes(index..index + 1);
+        if bytes > limit::REQUEST_BYTES_MAX && index > start {
+            return start..index;
+        }
+    }
+    start..end_max
 }
 
 /// The topic or queue of a split.
@@ -151,11 +169,21 @@ impl SplitStep {
 impl Messaging<'_> {
     /// Returns the most records of a split body. Before format 6, a split is an ordinary batch.
     #[must_use]
-    pub fn split_records_max(self) -> usize {
+    pub fn split_records_max(self, body_bytes: usize) -> usize {
         if self.context.format().has(Feature::Pressure) {
-            limit::SPLIT_RECORDS_MAX
+            limit::SPLIT_RECORDS_MAX.max(body_bytes / limit::SPLIT_BYTES_PER_RECORD_MIN)
         } else {
             limit::REQUEST_EVENTS_MAX
+        }
+    }
+
+    /// Returns the most bytes of a split body, where other requests may have `request_bytes`.
+    #[must_use]
+    pub fn split_bytes_max(self, request_bytes: usize) -> usize {
+        if self.context.format().has(Feature::Pressure) {
+            request_bytes * (limit::SPLIT_BYTES_MAX / limit::REQUEST_BYTES_MAX)
+        } else {
+            request_bytes
         }
     }
 
@@ -243,12 +271,11 @@ impl Split<'_> {
         self.is_whole && self.options.deduplication.is_none()
     }
 
-    fn parts(&self) -> impl Iterator<Item = Range<usize>> + use<> {
-        let count = self.records.count();
-        let size = limit::REQUEST_EVENTS_MAX;
-        (0..count)
-            .step_by(size)
-            .map(move |start| start..count.min(start + size))
+    fn parts(&self) -> Vec<Range<usize>> {
+        let next = |part: &Range<usize>| {
+            (part.end < self.records.count()).then(|| part_from(self.records, part.end))
+        };
+        std::iter::successors(Some(part_from(self.records, 0)), next).collect()
     }
 
     /// Stores a part. Once the request may have stored something, an error would cost the shipper a

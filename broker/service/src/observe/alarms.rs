@@ -25,6 +25,17 @@ pub use rule::Episode;
 pub(crate) use shares::Shares;
 pub use states::{AlarmState, AlarmStates, AlarmStatesQuery, AlarmView};
 
+/// The series that older nodes do not know, each with the feature that has added it.
+const LATER_SERIES: [(&str, Feature); 7] = [
+    ("node.sick", Feature::Health),
+    ("topic.dropped_early", Feature::Health),
+    ("node.clean_as_of_seconds", Feature::Scrubs),
+    ("node.scrub_overdue", Feature::Scrubs),
+    ("topic.arrived", Feature::FieldChanges),
+    ("topic.changed_fields", Feature::FieldChanges),
+    ("topic.forwarded", Feature::FieldChanges),
+];
+
 /// When an alarm would have fired.
 #[derive(Debug)]
 pub struct AlarmTrial {
@@ -141,14 +152,14 @@ async fn validate(
             "an alarm on links",
         )?;
     }
-    let has_new_series = ["node.sick", "topic.dropped_early"].contains(&config.metric.as_str());
-    if has_new_series || config.object() == Some(Object::User) {
+    let mut later_series = LATER_SERIES.iter();
+    let feature = match later_series.find(|(series, _)| *series == config.metric) {
+        Some((_, feature)) => Some(*feature),
+        None => (config.object() == Some(Object::User)).then_some(Feature::Health),
+    };
+    if let Some(feature) = feature {
         let catalog = auth.context.full_catalog();
-        check_feature(&catalog, Feature::Health, "an alarm on this series")?;
-    }
-    if ["node.clean_as_of_seconds", "node.scrub_overdue"].contains(&config.metric.as_str()) {
-        let catalog = auth.context.full_catalog();
-        check_feature(&catalog, Feature::Scrubs, "an alarm on this series")?;
+        check_feature(&catalog, feature, "an alarm on this series")?;
     }
 
     let account = auth.context.account();

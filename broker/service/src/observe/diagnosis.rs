@@ -6,6 +6,7 @@ mod alarms;
 mod attention;
 mod changes;
 mod cluster;
+mod events;
 mod filters;
 mod findings;
 mod keys;

@@ -169,7 +169,7 @@ impl<'a> Observe<'a> {
             }
             i128::from(match (key, survey.topics.get(&route.topic.id)) {
                 ("subscriptions", _) => route.subscriptions.len() as u64,
-                ("rate", Some(row)) => row.recent,
+                ("rate", Some(row)) => row.recently_arrived,
                 ("published", Some(row)) => row.published,
                 ("kept", Some(row)) => row.retained,
                 ("parked", Some(row)) => row.parked,

@@ -49,6 +49,8 @@ impl Observe<'_> {
             aggregator
                 .topics
                 .set_early_drops(&drops, &self.context.log().catalog());
+            let changed_fields = self.state.field_changes.counts();
+            aggregator.topics.set_changed_fields(changed_fields);
             aggregator.timers.update(self).await;
 
             let groups: Vec<_> = self.groups().collect();

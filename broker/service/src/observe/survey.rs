@@ -64,6 +64,8 @@ pub(super) struct TopicRow {
     pub(super) retained: u64,
     /// Events published within [`RECENT`].
     pub(super) recent: u64,
+    /// As `recent`, with the events that other topics passed on.
+    pub(super) recently_arrived: u64,
     /// Events refused within [`RECENT`], and the topic's name if there are any.
     pub(super) refused: u64,
     pub(super) name: Option<Name>,
@@ -148,6 +150,7 @@ impl Survey {
             row.published = now.state.published;
             row.retained = now.state.retained;
             row.recent = row.published.saturating_sub(before.state.published);
+            row.recently_arrived = now.arrived().saturating_sub(before.arrived());
             row.refused = now.arrivals.refused.saturating_sub(before.arrivals.refused);
             row.name = (row.refused > 0).then(|| topic.clone());
         }
@@ -172,7 +175,7 @@ impl Survey {
             }
         }
 
-        if row.published + row.parked + row.refused > 0 {
+        if row.published + row.recently_arrived + row.parked + row.refused > 0 {
             self.topics.insert(route.topic.id, row);
         }
     }

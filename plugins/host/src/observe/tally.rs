@@ -61,11 +61,12 @@ impl DecisionCounters {
     }
 }
 
-/// Counts the events that arrived at a topic and went nowhere.
+/// Counts the events of a topic that its group does not see.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
     refused: AtomicU64,
     unmatched: AtomicU64,
+    forwarded: AtomicU64,
 }
 
 impl Arrivals {
@@ -81,9 +82,16 @@ impl Arrivals {
         }
     }
 
+    /// Counts events that a subscription of another topic has passed on.
+    pub(crate) fn count_forwarded(&self, events: u64) {
+        self.forwarded.fetch_add(events, Ordering::Relaxed);
+    }
+
     fn snapshot(&self) -> ArrivalStats {
         ArrivalStats {
             dropped_early: 0,
+            changed_fields: 0,
+            forwarded: self.forwarded.load(Ordering::Relaxed),
             refused: self.refused.load(Ordering::Relaxed),
             unmatched: self.unmatched.load(Ordering::Relaxed),
         }
@@ -174,6 +182,11 @@ impl Tallies {
             self.topic_events(topic.id).fetch_add(1, Ordering::Relaxed);
             self.arrivals(topic.id)
                 .count_unmatched(topic.is_unmatched.into());
+        }
+
+        // The first topic is the one that the event was published to.
+        for topic in trace.topics.iter().skip(1) {
+            self.arrivals(topic.id).count_forwarded(1);
         }
 
         for decision in &trace.decisions {

@@ -246,6 +246,9 @@ impl<'p> Planner<'p> {
         if self.counts_events() {
             let arrived = routed_events.len() as u64;
             route.seen.fetch_add(arrived, Ordering::Relaxed);
+            if route.topic_id() != self.request.route.topic.id {
+                route.arrivals.count_forwarded(arrived);
+            }
         }
 
         let mut unmatched = 0;

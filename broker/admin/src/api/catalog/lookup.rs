@@ -10,10 +10,13 @@ use millrace_gateway::response::{BYTES, JSON_LINES};
 use millrace_model::catalog::PinRole;
 use millrace_model::{Name, limit};
 use millrace_service::{LookupStatus, LookupUpload, LookupUser, LookupVersionStatus, Seal};
+use percent_encoding::percent_decode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::reply::{Reply, no_content, ok};
+
+const KEY_HEADER: &str = "millrace-key-column";
 
 /// The parameters of a version.
 pub(crate) const SHOW: &[Param] = &[Param {
@@ -48,6 +51,12 @@ pub(crate) struct LookupView<'a> {
     users: Vec<LookupUserView<'a>>,
     /// The number of further users.
     hidden_users: u64,
+    /// The bytes of all lookups of the account. Lists omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    account_bytes: Option<u64>,
+    /// Their limit. Lists omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    account_bytes_max: Option<u64>,
 }
 
 /// An immutable version of a lookup.
@@ -105,6 +114,8 @@ impl<'a> LookupView<'a> {
             versions,
             users: lookup.users.iter().map(LookupUserView::new).collect(),
             hidden_users: lookup.hidden_users,
+            account_bytes: None,
+            account_bytes_max: None,
         }
     }
 }
@@ -156,7 +167,19 @@ pub(crate) async fn show(call: Call) -> Reply {
     let name = call.name("lookup")?;
     let catalog = call.service().catalog();
     let lookup = catalog.lookup(call.principal, &name).await?;
-    Ok(ok(&LookupView::new(&lookup)))
+    let usage = catalog.lookup_usage();
+    Ok(ok(&LookupView {
+        account_bytes: Some(usage.bytes),
+        account_bytes_max: Some(usage.bytes_max),
+        ..LookupView::new(&lookup)
+    }))
+}
+
+pub(crate) async fn show_shape(call: Call) -> Reply {
+    let name = call.name("lookup")?;
+    let catalog = call.service().catalog();
+    let shape = catalog.lookup_shape(call.principal, &name, call.param("version"));
+    Ok(ok(&shape.await?))
 }
 
 /// Shows a version, or returns its rows.
@@ -187,6 +210,7 @@ pub(crate) async fn put_version(mut call: Call) -> Reply {
         .check_lookup_upload(call.principal, &name, &version, is_secret)
         .await?;
     check_media_type(&call)?;
+    let key = key_name(&call)?;
 
     let account = call.service().auth().home(call.principal);
     call.permit = call.service().context().admit_component(account)?;
@@ -200,6 +224,7 @@ pub(crate) async fn put_version(mut call: Call) -> Reply {
     let upload = LookupUpload {
         name,
         version,
+        key,
         lines,
         seal: is_secret.then_some(millrace_trust::seal as Seal),
     };
@@ -216,6 +241,20 @@ pub(crate) async fn delete(call: Call) -> Reply {
         .delete_lookup(call.principal, name, call.param("version"))
         .await?;
     Ok(no_content())
+}
+
+/// Reads the name of the key's column. It is a header, which earlier releases ignore.
+fn key_name(call: &Call) -> Result<Option<String>, Failure> {
+    let Some(encoded) = call.head.headers.get(KEY_HEADER) else {
+        return Ok(None);
+    };
+    match percent_decode(encoded.as_bytes()).decode_utf8() {
+        Ok(name) if name.len() <= limit::LOOKUP_KEY_BYTES_MAX => Ok(Some(name.into_owned())),
+        _ => {
+            let detail = "must be at most 256 bytes of percent-encoded UTF-8";
+            Err(Failure::new("invalid_header", detail).at(KEY_HEADER))
+        }
+    }
 }
 
 fn check_media_type(call: &Call) -> Result<(), Failure> {

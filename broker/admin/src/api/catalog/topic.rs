@@ -108,9 +108,10 @@ impl Endpoint for Topic {
     ) -> Result<Vec<Option<Counters>>, Failure> {
         let catalog = call.service().catalog();
         let usage = catalog.topic_usage(call.principal, span, listed).await?;
-        Ok(usage
-            .into_iter()
-            .map(|counters| counters.map(Into::into))
+        let observe = call.service().observe();
+        let counted = listed.iter().zip(usage);
+        Ok(counted
+            .map(|(topic, usage)| Some(Counters::of_topic(observe, topic, usage?, None)))
             .collect())
     }
 
@@ -124,7 +125,10 @@ impl Endpoint for Topic {
         let usage = catalog
             .counted_topic(call.principal, self.name.as_str())
             .await?;
-        Ok(view.counted(Some(usage)).response(StatusCode::OK))
+        let observe = call.service().observe();
+        let cut_seconds = observe.cut_retention(self).await?;
+        let counters = Counters::of_topic(observe, self, usage, cut_seconds);
+        Ok(view.counted(Some(counters)).response(StatusCode::OK))
     }
 
     async fn remove(

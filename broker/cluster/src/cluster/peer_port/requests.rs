@@ -80,6 +80,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::DiskShortfall => bare(disk_shortfall(node)?),
         Request::PluginLog(query) => bare(Reply::PluginLog(node_reports::own_log(node, &query))),
         Request::Report => bare(Reply::Report(node_reports::own_report(node).await.into())),
+        Request::FullReport => bare(node_reports::own_full_report(node).await),
         Request::Halted => bare(Reply::Halted(node_reports::own_halted(node))),
         Request::LacksPlugins(digests) => bare(node_reports::own_lack(node, &digests)),
         Request::Vitals {

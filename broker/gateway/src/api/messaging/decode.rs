@@ -28,11 +28,16 @@ pub(crate) use split::{Position, Records, is_repeated_by_shippers};
 
 const BATCH_TOO_LARGE: &str = "batch_too_large";
 
+const JSON_AS_FORM: &str = "the data looks like JSON, but its content type is that of a form, so \
+    filters and jq do not read it as JSON: send it with `Content-Type: application/json`";
+
 /// All events of a request, in order.
 pub(crate) struct Decoded {
     pub(crate) events: Vec<Result<Incoming, Refused>>,
     pub(crate) form: Form,
     pub(crate) options: Options,
+    /// Tells the producer of a likely mistake.
+    pub(crate) warning: Option<&'static str>,
 }
 
 /// How a request carried its events, which decides the form of the response.
@@ -69,7 +74,7 @@ pub(crate) async fn read(call: &mut Call, resource_path: &str) -> Result<Decoded
     let publish_headers = PublishHeaders::read(call, resource_path, &body, false)?;
 
     let finish = |event: Result<Event, Refused>| Ok(with_trace(event?, &publish_headers));
-    let events = match mode {
+    let events: Vec<_> = match mode {
         Mode::Batch => {
             let body = json::to_utf8(call, body, bytes_max, too_large_code)?;
             let events = batch::read(&body, call.gateway.config().request_events_max)?;
@@ -89,7 +94,9 @@ pub(crate) async fn read(call: &mut Call, resource_path: &str) -> Result<Decoded
         }
     };
 
+    let is_mislabelled = form == Form::Single && events.iter().flatten().any(is_json_as_form);
     Ok(Decoded {
+        warning: is_mislabelled.then_some(JSON_AS_FORM),
         events,
         form,
         options: publish_headers.options,
@@ -103,11 +110,25 @@ pub(crate) async fn read_split(call: &mut Call, resource_path: &str) -> Result<R
         return Err(query::invalid("split", detail));
     }
 
-    let bytes_max = call.gateway.config().request_bytes_max;
+    let request_bytes_max = call.gateway.config().request_bytes_max;
+    let bytes_max = call.messaging().split_bytes_max(request_bytes_max);
     let body = call.read_body(bytes_max, BATCH_TOO_LARGE).await?;
     let publish_headers = PublishHeaders::read(call, resource_path, &body, true)?;
     let body = json::to_utf8(call, body, bytes_max, BATCH_TOO_LARGE)?;
     Records::read(call, resource_path, publish_headers, body)
+}
+
+/// Whether an event has JSON with the content type that `curl -d` sends by default.
+fn is_json_as_form(incoming: &Incoming) -> bool {
+    let event = &incoming.event;
+    let content_type = event.content_type.as_deref().unwrap_or_default();
+    if !content_type.starts_with("application/x-www-form-urlencoded") {
+        return false;
+    }
+
+    let data = event.data.bytes();
+    matches!(data.trim_ascii_start(), [b'{' | b'[', ..])
+        && serde_json::from_slice::<serde::de::IgnoredAny>(&data).is_ok()
 }
 
 /// Adds the request's trace to the event. The trace does not count as part of the published event.

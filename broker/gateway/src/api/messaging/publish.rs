@@ -64,7 +64,13 @@ async fn publish_events(call: &mut Call) -> Result<Response, Failure> {
         let published =
             messaging.publish(&topic, events, options, flags.explains, &mut call.permit);
         let published = messaging.redact_published(call.principal, &topic, published.await?);
-        respond_as_asked(&published, decoded.form, Target::Topic, flags)?
+        respond_as_asked(
+            &published,
+            decoded.form,
+            Target::Topic,
+            flags,
+            decoded.warning,
+        )?
     };
 
     Ok(leader::add_header(

@@ -36,7 +36,13 @@ async fn send_events(call: &mut Call) -> Result<Response, Failure> {
         let mut decoded = decode::read(call, &resource_path).await?;
         decoded.options.is_ordered = flags.is_ordered;
         let published = messaging.send(&queue, decoded.events, decoded.options);
-        respond_as_asked(&published.await?, decoded.form, Target::Queue, flags)?
+        respond_as_asked(
+            &published.await?,
+            decoded.form,
+            Target::Queue,
+            flags,
+            decoded.warning,
+        )?
     };
 
     Ok(leader::add_for_queue(call, response))

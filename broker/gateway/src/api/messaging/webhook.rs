@@ -77,7 +77,7 @@ async fn publish(call: &mut Call) -> Result<Response, Failure> {
 
     let messaging = verified.service.messaging();
     let published = messaging.publish_webhook(&verified.topic, event, &other_ids, &mut call.permit);
-    let response = respond(&published.await?, Form::Single, Target::Topic)?;
+    let response = respond(&published.await?, Form::Single, Target::Topic, None)?;
     Ok(match verified.reads_response {
         true => json::empty(StatusCode::OK),
         false => response,

@@ -84,6 +84,13 @@ pub struct AccountLimits {
     )]
     #[schema(minimum = 0)]
     pub stored_bytes: Option<u64>,
+    /// Maximum bytes of all stored versions of lookups. More than 1 GiB has no effect.
+    #[serde(
+        deserialize_with = "crate::whole::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(minimum = 0)]
+    pub lookup_bytes: Option<u64>,
 }
 
 impl AccountLimits {

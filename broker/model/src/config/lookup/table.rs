@@ -25,7 +25,7 @@ const OFFSET_BYTES: usize = size_of::<u32>();
 #[derive(Clone)]
 pub struct LookupTable {
     bytes: Bytes,
-    order: KeyOrder,
+    pub(super) order: KeyOrder,
     row_count: usize,
 }
 
@@ -149,11 +149,11 @@ impl LookupTable {
         low.checked_sub(1)
     }
 
-    fn key(&self, row: usize) -> &[u8] {
+    pub(super) fn key(&self, row: usize) -> &[u8] {
         &self.bytes[self.offset(2 * row)..self.offset(2 * row + 1)]
     }
 
-    fn value(&self, row: usize) -> &[u8] {
+    pub(super) fn value(&self, row: usize) -> &[u8] {
         &self.bytes[self.offset(2 * row + 1)..self.offset(2 * row + 2)]
     }
 

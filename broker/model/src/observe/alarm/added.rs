@@ -63,4 +63,14 @@ pub(super) static ADDED: &[AddedAlarm] = &[
            scrubs allows. {} names the obstacle.",
         command: Command::Plain("cluster scrub"),
     },
+    AddedAlarm {
+        name: "fields-changed",
+        feature: Feature::FieldChanges,
+        rule: r#"{"metric": "topic.changed_fields", "statistic": "max", "threshold": 0,
+            "period_seconds": 10}"#,
+        stored_note: "built-in:fields-changed",
+        note: "The topic's events no longer have the form that its rules or its schema expect. {} \
+           names the fields and the rules.",
+        command: Command::Plain("doctor"),
+    },
 ];

@@ -40,6 +40,11 @@ pub struct NotifierConfig {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     pub emergency: bool,
+    /// Whether it gets all built-in alarms of its account, those of later releases included, beside
+    /// the notifiers that each alarm lists.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    pub built_in_alarms: bool,
     /// Interval between heartbeats that confirm that alarms are being evaluated, in seconds.
     /// Default: none.
     #[serde(

@@ -2,7 +2,7 @@
 
 use super::Form::Whole;
 use super::Kind::{State, Total};
-use super::Unit::{Bytes, Messages, Requests};
+use super::Unit::{Bytes, Count, Messages, Requests};
 use super::{Metric, Stats};
 use crate::messaging::totals::{TopicTotals, numbers, sums};
 
@@ -30,6 +30,14 @@ numbers! {
         /// from the audit log.
         #[serde(skip)]
         dropped_early,
+        /// Events that subscriptions of other topics passed to it. They travel beside a report,
+        /// whose form is older.
+        #[serde(skip)]
+        forwarded,
+        /// Fields that rules read and that have changed, plus 1 while events violate a schema that
+        /// only warns. Each node samples the events itself.
+        #[serde(skip)]
+        changed_fields,
     }
 }
 
@@ -52,6 +60,14 @@ pub struct TopicStats {
     pub arrivals: ArrivalStats,
 }
 
+impl TopicStats {
+    /// The events that were published to the topic, or passed to it by other topics.
+    #[must_use]
+    pub fn arrived(&self) -> u64 {
+        self.state.published + self.arrivals.forwarded
+    }
+}
+
 type Row = Metric<TopicStats>;
 
 #[rustfmt::skip]
@@ -67,6 +83,8 @@ impl Stats for TopicStats {
         ("retained_events", "Events retained by the topic."),
         ("retained_bytes", "Bytes of the events retained by the topic."),
         ("dropped_early", "Retained events dropped for lack of disk space in the last hour."),
+        ("forwarded", "Events that subscriptions of other topics passed to the topic."),
+        ("changed_fields", "Fields that rules read and that have vanished or changed their type, plus 1 while events violate a schema that only warns."),
     ];
     const TABLE: &'static [Row] = &[
         Row::new("published", Total, Messages, Whole, |stats| stats.state.published, "Events that were published to the topic"),
@@ -83,6 +101,9 @@ impl Stats for TopicStats {
         Row::new("retained", State, Messages, Whole, |stats| stats.state.retained, "Events retained by the topic").export("retained_events", "", ""),
         Row::new("retained_bytes", State, Bytes, Whole, |stats| stats.state.retained_bytes, "Bytes of the events retained by the topic").export("retained_bytes", "", ""),
         Row::new("dropped_early", State, Messages, Whole, |stats| stats.arrivals.dropped_early, "Retained events dropped for lack of disk space in the last hour").export("dropped_early", "", ""),
+        Row::new("forwarded", Total, Messages, Whole, |stats| stats.arrivals.forwarded, "Events that subscriptions of other topics passed to the topic").export("forwarded", "", ""),
+        Row::new("arrived", Total, Messages, Whole, TopicStats::arrived, "Published and forwarded events"),
+        Row::new("changed_fields", State, Count, Whole, |stats| stats.arrivals.changed_fields, "Fields that rules read and that have vanished or changed their type, plus 1 while events violate a schema that only warns").export("changed_fields", "", ""),
     ];
 
     fn write(&self, values: &mut [u64]) {
@@ -105,7 +126,7 @@ impl Stats for TopicStats {
 
     fn ended(self) -> Self {
         let published = self.state.published;
-        let arrivals = ArrivalStats { dropped_early: 0, ..self.arrivals };
+        let arrivals = ArrivalStats { dropped_early: 0, changed_fields: 0, ..self.arrivals };
         Self { state: TopicState { published, ..TopicState::default() }, arrivals, ..self }
     }
 

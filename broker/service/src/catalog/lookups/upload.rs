@@ -24,6 +24,8 @@ pub struct LookupUpload {
     pub name: Name,
     /// The version.
     pub version: String,
+    /// The name of the key's column, if the client knows it.
+    pub key: Option<String>,
     /// JSON lines, within the limit for their kind.
     pub lines: Bytes,
     /// For a secret lookup, the function that seals it.
@@ -77,6 +79,7 @@ impl CatalogApi<'_> {
         let LookupUpload {
             name,
             version,
+            key,
             lines,
             seal,
         } = upload;
@@ -97,6 +100,14 @@ impl CatalogApi<'_> {
             encoded = self.seal_rows(&encoded, seal).await?;
         }
 
+        // The state machine would refuse it only after all its parts are in the log.
+        let catalog = self.context.full_catalog();
+        if existing.is_none() {
+            let usage = catalog.lookup_usage(self.context.account());
+            usage.check_room(encoded.bytes.len() as u64)?;
+        }
+
+        let keeps_key = seal.is_none() && catalog.has(Feature::TableShapes);
         let version = LookupVersion {
             name,
             version,
@@ -105,6 +116,7 @@ impl CatalogApi<'_> {
             rows: encoded.row_count,
             uploaded_at: self.context.clock().now(),
             check_value: plain_check,
+            key: if keeps_key { key } else { None },
         };
         // The digest alone confirms or refuses a table that exists, so a repeat adds no parts.
         let last_part = if existing.is_some() && seal.is_none() {

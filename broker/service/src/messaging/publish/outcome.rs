@@ -144,18 +144,25 @@ impl EventOutcome {
             return;
         }
 
+        for (queue, is_lost) in self.losses(old, &failures) {
+            let losses = hazards.losses.entry((topic, queue));
+            losses.or_default().count(is_lost);
+        }
+    }
+
+    /// Returns the queues of both sides, each with whether it loses the event to no other queue.
+    /// `failures` are the [`Self::new_failures`], which have their own limit.
+    pub(crate) fn losses(
+        &self,
+        old: &Self,
+        failures: &BTreeSet<SubscriptionId>,
+    ) -> Vec<(QueueId, bool)> {
         let before = old.queues();
         let after = self.queues();
         let is_taken_over = !after.is_subset(&before) && self.unmatched <= old.unmatched;
-        for queue in before.union(&after) {
-            // Failures have their own limit.
-            let is_lost = !after.contains(queue) && !is_taken_over && failures.is_empty();
-            hazards
-                .losses
-                .entry((topic, *queue))
-                .or_default()
-                .count(is_lost);
-        }
+        let is_lost = |queue| !after.contains(queue) && !is_taken_over && failures.is_empty();
+        let queues = before.union(&after);
+        queues.map(|queue| (*queue, is_lost(queue))).collect()
     }
 
     pub(crate) fn meets(&self, change: &RoutingChange) -> bool {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use futures::future::try_join_all;
 use millrace_model::catalog::Queue;
 use millrace_model::messaging::intake::{EnqueueReason, FreeCapacity};
-use millrace_model::{Query, Refusal, limit};
+use millrace_model::{Query, Refusal};
 
 use super::{Split, SplitTarget};
 use crate::{Messaging, ServiceError};
@@ -18,7 +18,7 @@ impl Split<'_> {
         let SplitTarget::Topic { topic, .. } = self.target else {
             return Ok(());
         };
-        if self.records.count() <= limit::REQUEST_EVENTS_MAX {
+        if self.records.is_one_part() {
             return Ok(());
         }
 

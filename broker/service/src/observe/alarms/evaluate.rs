@@ -161,6 +161,11 @@ impl Observe<'_> {
                 let drops = self.state.early_drops.by_topic();
                 Some(drops.get(&*account.full(name))?.describe(name))
             }
+            "topic.changed_fields" => {
+                let catalog = self.context.log().catalog();
+                let topic = catalog.topics.get(&*account.full(name))?.topic.id;
+                Some(self.state.field_changes.of(topic).first()?.describe())
+            }
             _ => None,
         };
 

@@ -7,12 +7,13 @@ use std::time::Duration;
 use millrace_model::catalog::Notifier;
 use millrace_model::config::subscription::Destination;
 use millrace_model::log::command::CatalogCommand;
-use millrace_model::observe::alarm::{AlarmLogEntry, NotifierConfig};
+use millrace_model::observe::alarm::{self, AlarmLogEntry, NotifierConfig};
 use millrace_model::{
-    Catalog, Command, Event, GroupId, Name, Outcome, Proposal, Refusal, Timestamp,
+    Catalog, Command, Event, Feature, GroupId, Name, Outcome, Proposal, Refusal, Timestamp,
 };
 
 use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::catalog::resource::{AuthorizedPut, NamedResource};
 use crate::messaging::event::key_of;
@@ -37,6 +38,9 @@ impl NamedResource for Notifier {
             let auth = change.api.auth();
             auth.authorize_for(change.principal, to.as_ref()).await?;
         }
+        if config.built_in_alarms {
+            authorize_built_in_alarms(change).await?;
+        }
         Ok(())
     }
 
@@ -50,6 +54,24 @@ impl NamedResource for Notifier {
         let before = before.map(|before| &before.settings.config);
         ServiceError::check(config.clone().with_secrets_of(before).problems())
     }
+}
+
+/// Requires what it takes to add the notifier to each built-in alarm.
+async fn authorize_built_in_alarms(change: AuthorizedPut<'_>) -> Result<(), ServiceError> {
+    let context = change.api.context;
+    let catalog = context.full_catalog();
+    check_feature(&catalog, Feature::BuiltInNotifiers, "`built_in_alarms`")?;
+
+    for (name, config) in alarm::shipped(catalog.version) {
+        if context.account().is_default() || !config.is_on_broker() {
+            let alarm = Resource::Alarm(name.as_str());
+            change.authorize(Action::Put, alarm).await?;
+            change
+                .authorize(Action::Get, super::view::of(&config))
+                .await?;
+        }
+    }
+    Ok(())
 }
 
 impl Leadership {

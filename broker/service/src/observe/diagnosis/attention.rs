@@ -112,10 +112,12 @@ impl Observe<'_> {
             self.examine_deliveries(scope),
             self.examine_lookups(scope),
             self.examine_requests(scope),
+            self.examine_retention(scope),
         );
         let immediate = [
             self.examine_topics(scope),
             self.examine_early_drops(scope),
+            self.examine_fields(scope),
             self.examine_webhooks(scope),
             self.examine_admissions(scope),
             self.examine_filters(scope),
@@ -126,7 +128,7 @@ impl Observe<'_> {
 
         let mut findings = Vec::new();
         let mut unexamined = 0;
-        for (new_findings, skipped) in <[ExaminedFindings; 6]>::from(awaited)
+        for (new_findings, skipped) in <[ExaminedFindings; 7]>::from(awaited)
             .into_iter()
             .chain(immediate)
         {

@@ -63,7 +63,8 @@ impl Observe<'_> {
             };
 
             let fix = Advice::new(
-                "{} shows its log, and `explain` the error for one event.",
+                "`explain` shows the error for one event, and producers get it for one that is \
+                 rejected. {} shows what the plugin has printed, if anything.",
                 [self.command("plugin logs", &[&label])],
             );
             findings.push(failing.with(fix).about(Object::Plugin, &label));

@@ -54,7 +54,8 @@ fn refused_requests(topic: &str, counts: &RefusalCounts, now: u64) -> Option<Fin
     );
     let remedy = if code == "batch_too_large" {
         format!(
-            "Keep its batches within {} MiB, and without `split` within {} events.",
+            "Keep its batches within {} MiB, and without `split` within {} MiB and {} events.",
+            limit::SPLIT_BYTES_MAX >> 20,
             limit::REQUEST_BYTES_MAX >> 20,
             limit::REQUEST_EVENTS_MAX
         )

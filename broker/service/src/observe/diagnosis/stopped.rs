@@ -1,13 +1,15 @@
 //! Finds queues whose deliveries stopped at a change, by the records of the events around it.
 
+mod types;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use futures::future::join_all;
-use millrace_model::catalog::{RoutingChange, TopicRoute};
+use millrace_model::catalog::{Queue, RoutingChange, TopicRoute};
 use millrace_model::config::routing::DestinationRef;
 use millrace_model::log::query::{EventRecord, EventsWanted};
-use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severity};
+use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
 use millrace_model::rollout::change::{ChangeState, OUTAGE_EVENTS_MIN};
 use millrace_model::{Advice, Catalog, Feature, Query, QueueId};
@@ -32,6 +34,8 @@ struct Shares {
     queues: BTreeMap<QueueId, u64>,
     /// How many events there were up to each queue's last.
     latest: BTreeMap<QueueId, u64>,
+    /// The queues that each event went to, by its sequence.
+    reached: BTreeMap<u64, BTreeSet<QueueId>>,
 }
 
 impl Observe<'_> {
@@ -133,34 +137,40 @@ impl Observe<'_> {
             if !has_stopped || !watched.contains(id) {
                 continue;
             }
-            let Some(queue) = scope.catalog.queue(*id) else {
+            let Some(queue) = self.visible_queue(scope, route, *id) else {
                 continue;
             };
 
-            let may_get = |resource| self.auth().may_get(scope.principal, resource);
-            if !may_get(Resource::Queue(queue.name.as_str()))
-                || !may_get(Resource::Topic(topic.name.as_str()))
-            {
-                continue;
-            }
-
-            let number = change.number.to_string();
-            let text = format!(
-                "Its deliveries stopped at change {number}. It got {count} of {} events of topic \
-                 {} before, and none of the last {}.",
-                before.events, topic.name, after.events
-            );
-            let evidence = Evidence {
-                messages: Some(after.events),
-                cause: Some(number),
-                names: vec![topic.name.to_string()],
-                ..Evidence::default()
-            };
-            let stopped = finding(Cause::DeliveriesStopped, Severity::Warn, text, evidence)
-                .with(self.repair_advice(change));
+            let stopped = stopped_queue(change.number, route, *count, [&before, &after]);
+            let stopped = stopped.with(self.repair_advice(change));
             findings.push((*id, stopped.about(Object::Queue, queue.name.as_str())));
         }
+
+        let reached = [&before.reached, &after.reached];
+        for stopped in self.stopped_types(topic, reached, &watched).await? {
+            if findings.iter().all(|(id, _)| *id != stopped.queue)
+                && let Some(queue) = self.visible_queue(scope, route, stopped.queue)
+            {
+                let found = stopped.to_finding(change.number, topic);
+                let found = found.with(self.repair_advice(change));
+                findings.push((queue.id, found.about(Object::Queue, queue.name.as_str())));
+            }
+        }
         Ok(findings)
+    }
+
+    /// Returns a queue, if the caller may see both it and the topic.
+    fn visible_queue<'s>(
+        self,
+        scope: DiagnosisContext<'s>,
+        route: &TopicRoute,
+        id: QueueId,
+    ) -> Option<&'s Queue> {
+        let queue: &Queue = scope.catalog.queue(id)?;
+        let may_get = |resource| self.auth().may_get(scope.principal, resource);
+        let is_visible = may_get(Resource::Queue(queue.name.as_str()))
+            && may_get(Resource::Topic(route.topic.name.as_str()));
+        is_visible.then_some(queue)
     }
 
     fn repair_advice(self, change: &RoutingChange) -> Advice {
@@ -245,13 +255,37 @@ impl Observe<'_> {
         {
             let entries = record.decisions.iter().flat_map(|part| &part.entries);
             shares.events += 1;
-            for queue in BTreeSet::from_iter(entries.map(|(queue, _)| *queue)) {
-                *shares.queues.entry(queue).or_default() += 1;
-                shares.latest.insert(queue, shares.events);
+            let queues = BTreeSet::from_iter(entries.map(|(queue, _)| *queue));
+            for queue in &queues {
+                *shares.queues.entry(*queue).or_default() += 1;
+                shares.latest.insert(*queue, shares.events);
             }
+            shares.reached.insert(record.event.sequence, queues);
         }
         Ok(shares)
     }
+}
+
+/// The finding for a queue that got `count` of the events before a change, and none after it.
+fn stopped_queue(
+    change: u64,
+    route: &TopicRoute,
+    count: u64,
+    [before, after]: [&Shares; 2],
+) -> Finding {
+    let topic = &route.topic.name;
+    let text = format!(
+        "Its deliveries stopped at change {change}. It got {count} of {} events of topic {topic} \
+         before, and none of the last {}.",
+        before.events, after.events
+    );
+    let evidence = Evidence {
+        messages: Some(after.events),
+        cause: Some(change.to_string()),
+        names: vec![topic.to_string()],
+        ..Evidence::default()
+    };
+    finding(Cause::DeliveriesStopped, Severity::Warn, text, evidence)
 }
 
 fn behind(catalog: &Catalog, destination: DestinationRef<'_>) -> BTreeSet<QueueId> {

@@ -46,6 +46,15 @@ impl Topics {
         }
     }
 
+    pub(super) fn set_changed_fields(&mut self, counts: BTreeMap<TopicId, u64>) {
+        for stats in self.0.values_mut() {
+            stats.changed_fields = 0;
+        }
+        for (topic, count) in counts {
+            self.0.entry(topic).or_default().changed_fields = count;
+        }
+    }
+
     /// Writes the stats of all topics.
     pub(super) fn write(&self, writer: &mut StatsWriter) {
         for (topic, arrivals) in &self.0 {

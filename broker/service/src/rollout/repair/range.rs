@@ -64,6 +64,7 @@ impl Rollout<'_> {
 
         let requested_sequence = scope.request.from.and_then(|from| from.sequence);
         let mut sources = 0;
+        let mut has_dropped = false;
         for route in scope.entries() {
             let retained = self.messaging().retained_range(&route.topic).await?;
             let span = self.span(scope, route).await?;
@@ -76,13 +77,18 @@ impl Rollout<'_> {
                     .first
                     .saturating_sub(requested_sequence.unwrap_or(1));
                 step.unknown.add(UnknownReason::NotRetained, dropped);
+                has_dropped |= dropped > 0;
             } else if has_earlier {
                 step.earlier += span.first.min(span.read.end).saturating_sub(retained.first);
             }
         }
 
         if step.total == 0 && scope.renews_all() {
-            let detail = "no event from there up to the end of the change is retained";
+            let detail = if has_dropped {
+                "no event from there up to the end of the change is retained"
+            } else {
+                "the change routed no event from there on: choose a start before its end"
+            };
             return Err(ServiceError::problem("/from", "event_not_kept", detail));
         }
         if sources > 1 && requested_sequence > Some(1) {

@@ -55,7 +55,7 @@ impl Records {
     ) -> Result<Self, Failure> {
         let now = call.service().context().clock().now();
         let template = template(call, resource_path, now)?;
-        let records_max = call.messaging().split_records_max();
+        let records_max = call.messaging().split_records_max(body.len());
         let (texts, are_lines) = record_texts(call, &body, records_max)?;
         batch::check_count(texts.len(), records_max)?;
 

@@ -27,6 +27,9 @@ pub(crate) struct PublishAnswer<'a> {
     pub(super) refused: Option<usize>,
     /// One result per event, in order. A summary has only those of the first refused events.
     pub(super) messages: Vec<MessageResult<'a>>,
+    /// A likely mistake in the request, which did not prevent its acceptance.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) warning: Option<&'static str>,
 }
 
 /// The result of one event: its sequence, or why it was refused.
@@ -160,11 +163,19 @@ pub(crate) fn respond(
     published: &Published,
     form: Form,
     target: Target,
+    warning: Option<&'static str>,
 ) -> Result<Response, Failure> {
-    match published.errors().next() {
-        Some(error) if form == Form::Single => Err(error.clone().into()),
-        _ => Ok(batch_response(published, &full_answer(published, target))),
+    if let Some(error) = published.errors().next()
+        && form == Form::Single
+    {
+        return Err(error.clone().into());
     }
+
+    let answer = PublishAnswer {
+        warning,
+        ..full_answer(published, target)
+    };
+    Ok(batch_response(published, &answer))
 }
 
 /// As [`respond`], with the lines of refused records. A problem that a repeat can solve decides the

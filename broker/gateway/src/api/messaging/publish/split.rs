@@ -1,6 +1,5 @@
 //! Stores a split body, and builds its response.
 
-use millrace_model::limit;
 use millrace_service::{Published, SplitRecords as _, SplitTarget};
 
 use super::response::{Target, respond_to_split};
@@ -24,7 +23,7 @@ pub(crate) async fn store_split(
     let mut options = records.options();
     options.is_ordered = flags.is_ordered;
 
-    let is_summary = flags.is_summary || records.count() > limit::REQUEST_EVENTS_MAX;
+    let is_summary = flags.is_summary || !records.is_one_part();
     let mut summary = Summary::of_split(records.count());
     let mut only_part = None;
     let mut collect = |first_index: usize, mut published: Published| {

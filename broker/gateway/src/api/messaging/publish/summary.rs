@@ -57,8 +57,11 @@ impl Flags {
     /// Refuses to explain more records than a response lists.
     pub(super) fn check_explained(self, records: Records) -> Result<Records, Failure> {
         let max = limit::REQUEST_EVENTS_MAX;
-        if self.explains && records.count() > max {
-            let detail = format!("a request with `explain` may have at most {max} events");
+        if self.explains && !records.is_one_part() {
+            let mebibytes = limit::REQUEST_BYTES_MAX >> 20;
+            let detail = format!(
+                "a request with `explain` may have at most {max} events and {mebibytes} MiB"
+            );
             return Err(Failure::new("batch_too_large", detail));
         }
         Ok(records)
@@ -86,14 +89,16 @@ pub(crate) fn respond_as_asked(
     form: Form,
     target: Target,
     flags: Flags,
+    warning: Option<&'static str>,
 ) -> Result<Response, Failure> {
     let is_refused_single = form == Form::Single && published.errors().next().is_some();
     if !flags.is_summary || is_refused_single {
-        return respond(published, form, target);
+        return respond(published, form, target, warning);
     }
 
     let mut summary = Summary {
         total: published.events().count(),
+        warning,
         ..Summary::default()
     };
     summary.add(published, |index| Position::Item(index + 1));
@@ -105,6 +110,7 @@ pub(crate) fn respond_as_asked(
 pub(super) struct Summary {
     total: usize,
     is_split: bool,
+    warning: Option<&'static str>,
     accepted: usize,
     duplicates: usize,
     listed: Vec<MessageResult<'static>>,
@@ -169,6 +175,7 @@ impl Summary {
             duplicates: Some(self.duplicates),
             refused: Some(self.total - self.accepted),
             messages: self.listed,
+            warning: self.warning,
         };
 
         // A failure that a retry can solve decides the status. Others do if nothing was accepted.

@@ -12,6 +12,7 @@ use millrace_model::rollout::review::RemarkCode;
 use millrace_model::{SubscriptionId, Timestamp, limit};
 
 use super::subject::{CursorFacts, Member, Progress, Remarks, Subject, count};
+use crate::rollout::rehearse::impact::tally::Started;
 use crate::rollout::rehearse::rehearsal::sides::{Sides, onward_topics};
 use crate::{Rollout, ServiceError};
 
@@ -109,12 +110,11 @@ impl Rollout<'_> {
                 && let Some(start) = start
             {
                 let range = messaging.resolve_start(route, start).await?;
-                let events = count(
-                    (range.last + 1).saturating_sub(range.first),
-                    "earlier event",
-                );
+                let events = (range.last + 1).saturating_sub(range.first);
                 let detail = format!(
-                    "its `start` is a replay of up to {events}, which begins at the promotion"
+                    "its `start` is a replay of up to {}, which begins at the promotion{}",
+                    count(events, "earlier event"),
+                    describe_sent(subject.tally.starts.get(&member.id), events)
                 );
                 remarks.warn(member, RemarkCode::Replay, detail);
             }
@@ -141,6 +141,21 @@ impl Rollout<'_> {
         }
         Ok(())
     }
+}
+
+/// Says how many messages a replay of so many `events` sends, as far as they were compared.
+fn describe_sent(started: Option<&Started>, events: u64) -> String {
+    let Some(started) = started else {
+        return String::new();
+    };
+    let messages = count(started.messages, "message");
+    if started.events >= events {
+        return format!("; it sends {messages}");
+    }
+    format!(
+        "; it sends {messages} for the {} of them that were compared",
+        started.events
+    )
 }
 
 /// Returns the members that can alter the form of the events that others read.

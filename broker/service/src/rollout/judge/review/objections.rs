@@ -1,9 +1,11 @@
 //! The objections and warnings that follow from the comparison of events, and from timers.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::config::guard::Guard;
+use millrace_model::problem::excerpt;
 use millrace_model::rollout::change::{Failures, MemberName, OUTAGE_EVENTS_MIN, concerns_guard};
 use millrace_model::rollout::impact::ChangeImpact;
 use millrace_model::rollout::review::RemarkCode;
@@ -17,6 +19,8 @@ const GUARD_EXCEEDED: &str = "guard_exceeded";
 const OUTAGE: &str = "outage";
 /// With more accepted objections than this, the guard accepts every outage.
 const NAMED_MAX: usize = 100;
+/// The most types that a warning names.
+const TYPES_NAMED_MAX: usize = 5;
 
 pub(super) fn check(
     subject: &Subject<'_>,
@@ -30,8 +34,7 @@ pub(super) fn check(
     check_timers(subject, remarks);
 }
 
-/// Returns whether a word of `accept` is for an objection. `shrunk` and `unchecked` are those of
-/// clients.
+/// Returns whether a word of `accept` is for an objection. The last three are those of clients.
 pub(super) fn names_objection(word: &str) -> bool {
     let code = word.split_once(':').map_or(word, |(code, _)| code);
     [
@@ -41,6 +44,7 @@ pub(super) fn names_objection(word: &str) -> bool {
         "stranded",
         "exposed",
         "shrunk",
+        "reshaped",
         "unchecked",
     ]
     .contains(&code)
@@ -275,13 +279,37 @@ fn check_losses(subject: &Subject<'_>, waives_outage: bool, remarks: &mut Remark
                 );
             } else {
                 let detail = format!(
-                    "{shown} would lose {} of topic {topic}",
-                    count(losses.newly_failed, "event")
+                    "{shown} would lose {} of topic {topic}{}",
+                    count(losses.newly_failed, "event"),
+                    lost_types(subject.tally.type_losses.get(&path))
                 );
                 remarks.warn(member, RemarkCode::Lost, detail);
             }
         }
     }
+}
+
+/// Names the types of which a queue would lose every event, the most frequent first.
+fn lost_types(by_type: Option<&BTreeMap<String, Failures>>) -> String {
+    let types = by_type.into_iter().flatten();
+    let mut lost = Vec::from_iter(types.filter(|(_, losses)| losses.newly_failed == losses.events));
+    lost.sort_by_key(|(_, losses)| Reverse(losses.events));
+
+    let mut text = String::new();
+    for (kind, losses) in lost.iter().take(TYPES_NAMED_MAX) {
+        let separator = if text.is_empty() { ":" } else { "," };
+        let kind = excerpt(kind.as_str());
+        text += &format!(
+            "{separator} all {} of type {}",
+            losses.events,
+            kind.escape_debug()
+        );
+    }
+    if lost.len() > TYPES_NAMED_MAX {
+        let others = count((lost.len() - TYPES_NAMED_MAX) as u64, "more type");
+        text += &format!(", and all of {others}");
+    }
+    text
 }
 
 /// Returns one affected subscription for each queue, preferably a member that stays.

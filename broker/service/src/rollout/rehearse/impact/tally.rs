@@ -7,11 +7,12 @@ use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::Topic;
 use millrace_model::messaging::output::byte_hash;
 use millrace_model::rollout::backtest::BacktestReport;
-use millrace_model::rollout::change::{Hazards, MemberName};
+use millrace_model::rollout::change::{Failures, Hazards, MemberName};
 use millrace_model::rollout::impact::{ChangeImpact, QueueImpact};
 use millrace_model::{Name, QueueId, QueueKind, SubscriptionId, Timestamp, TopicId};
 
 use super::sample::Sampled;
+use crate::messaging::publish::EventOutcome;
 use crate::rollout::rehearse::backtest::comparison;
 use crate::rollout::rehearse::backtest::paths::Example;
 use crate::rollout::rehearse::rehearsal::passage::{Form, Passage, Visit, unpaired};
@@ -30,6 +31,16 @@ pub(in crate::rollout) struct Rates {
     pub(in crate::rollout) newly_failed: u64,
     pub(in crate::rollout) changed: u64,
 }
+
+/// The compared events from a subscription's `start` on, and the messages that they give.
+#[derive(Clone, Copy, Default)]
+pub(in crate::rollout) struct Started {
+    pub(in crate::rollout) events: u64,
+    pub(in crate::rollout) messages: u64,
+}
+
+/// The most types whose losses are told apart in one queue.
+const TYPES_MAX: usize = 1_000;
 
 pub(in crate::rollout) struct Tally {
     sides: Arc<Sides>,
@@ -50,6 +61,10 @@ pub(in crate::rollout) struct Tally {
     pub(in crate::rollout) rates: BTreeMap<SubscriptionId, Rates>,
     pub(in crate::rollout) hazards: Hazards,
     timer_hazards: Hazards,
+    /// The losses of each queue, by the type of the events.
+    pub(in crate::rollout) type_losses: BTreeMap<(TopicId, QueueId), BTreeMap<String, Failures>>,
+    /// What the `start` of each new subscription sends.
+    pub(in crate::rollout) starts: BTreeMap<SubscriptionId, Started>,
     pub(in crate::rollout) moves_between_fifo_queues: bool,
     /// The hashed keys of the newest events that reach a member, by time and sequence.
     keys: BTreeMap<(Timestamp, u64), u64>,
@@ -87,6 +102,8 @@ impl Tally {
             rates: BTreeMap::new(),
             hazards: Hazards::default(),
             timer_hazards: Hazards::default(),
+            type_losses: BTreeMap::new(),
+            starts: BTreeMap::new(),
             moves_between_fifo_queues: false,
             keys: BTreeMap::new(),
             hour_ago,
@@ -104,6 +121,7 @@ impl Tally {
     ) -> bool {
         let [old, new] = passages.each_ref().map(|passage| &passage.outcome);
         new.count_hazards(old, topic.id, &sampled.event.kind, &mut self.hazards);
+        self.add_type_losses(topic.id, &sampled.event.kind, [old, new]);
         for (side, outcome) in [old, new].into_iter().enumerate() {
             if outcome.is_refused {
                 self.refusals.entry(topic.name.clone()).or_default()[side] += 1;
@@ -140,6 +158,18 @@ impl Tally {
             self.add_reached(sampled);
         }
         is_reached
+    }
+
+    fn add_type_losses(&mut self, topic: TopicId, kind: &str, [old, new]: [&EventOutcome; 2]) {
+        if new.is_refused {
+            return;
+        }
+        for (queue, is_lost) in new.losses(old, &new.new_failures(old)) {
+            let by_type = self.type_losses.entry((topic, queue)).or_default();
+            if by_type.len() < TYPES_MAX || by_type.contains_key(kind) {
+                by_type.entry(kind.to_owned()).or_default().count(is_lost);
+            }
+        }
     }
 
     /// Returns whether a subscription can bring an event to a member with a timer.

@@ -1,18 +1,20 @@
 //! Runs the sample of one entry topic through both sides, in small steps.
 
+use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
 use millrace_model::base::unknown::UnknownReason;
-use millrace_model::catalog::Topic;
+use millrace_model::catalog::{Subscription, Topic};
+use millrace_model::jobs::cursor::Start;
 use millrace_model::messaging::output;
 use millrace_model::observe::printout::Printouts;
 use millrace_model::rollout::change::Side;
 use millrace_model::router::{PlanScope, Rejection, TopicRules};
-use millrace_model::{Problem, Timestamp};
+use millrace_model::{Plan, Problem, SubscriptionId, Timestamp};
 
 use super::sample::{Sample, Sampled};
-use super::tally::Tally;
+use super::tally::{Started, Tally};
 use crate::messaging::replan::SLICE_EVENTS;
 use crate::messaging::retained::SequenceRange;
 use crate::rollout::rehearse::rehearsal::passage::{Accepted, Passage, Visit, accept};
@@ -247,13 +249,17 @@ impl TopicRun {
                 .add(UnknownReason::AfterAdmission, comparable.len() as u64);
         }
 
-        let old = self.route(&mut routings.sides[0], &inputs[0], time).await?;
-        let new = self.route(&mut routings.sides[1], &inputs[1], time).await?;
+        let old = self.route(&mut routings.sides[0], &inputs[0], &comparable, None);
+        let old = old.await?;
+        let starts = Some(&mut tally.starts);
+        let new = self.route(&mut routings.sides[1], &inputs[1], &comparable, starts);
+        let new = new.await?;
         for (index, (old, new)) in old.into_iter().zip(new).enumerate() {
             if is_dropped(&new) && !old.outcome.queues().is_empty() {
                 let input = slice::from_ref(&inputs[1][index]);
-                let complete = self.route(&mut routings.complete, input, time).await?;
-                if is_dropped(&complete[0]) {
+                let sampled = &comparable[index..=index];
+                let complete = self.route(&mut routings.complete, input, sampled, None);
+                if is_dropped(&complete.await?[0]) {
                     tally.impact.nowhere += 1;
                 }
             }
@@ -298,14 +304,26 @@ impl TopicRun {
         passage
     }
 
-    /// Plans the accepted events as a publish does, and then as each cursor does.
+    /// Returns the id and the `start` of a subscription that the change adds or removes.
+    fn start_of(&self, subscription: &Subscription) -> Option<(SubscriptionId, Start)> {
+        let start = subscription.settings.config.start?;
+        let is_on_one_side = self.sides.versions(subscription.id).count() == 1;
+        is_on_one_side.then_some((subscription.id, start))
+    }
+
+    /// Plans the accepted events as a publish does, and then as each cursor does. `batch` has the
+    /// event of each input. Adds what the `start` of each new subscription sends to `starts`.
     async fn route(
         &self,
         rehearsal: &mut Rehearsal,
         inputs: &[Accepted],
-        accepted_at: Timestamp,
+        batch: &[&Sampled],
+        mut starts: Option<&mut BTreeMap<SubscriptionId, Started>>,
     ) -> Result<Vec<Passage>, ServiceError> {
         let mut passages = Vec::from_iter(inputs.iter().map(|input| self.begin(input)));
+        let accepted_at = batch
+            .first()
+            .map_or(self.latest.1, |sampled| sampled.accepted_at);
         let catalog = Arc::clone(&rehearsal.catalog);
         let Some(route) = catalog.topics.get(&self.topic.name) else {
             return Ok(passages);
@@ -317,12 +335,12 @@ impl TopicRun {
         {
             let mut events = Vec::new();
             let mut open = Vec::new();
-            for (passage, input) in passages.iter_mut().zip(inputs) {
+            for ((passage, input), sampled) in passages.iter_mut().zip(inputs).zip(batch) {
                 if let Ok((event, stored)) = input
                     && !passage.outcome.is_refused
                 {
                     events.push(event.clone());
-                    open.push((passage, stored));
+                    open.push((passage, stored, sampled));
                 }
             }
 
@@ -335,7 +353,18 @@ impl TopicRun {
                 .cloned()
                 .map_or(PlanScope::Topic, PlanScope::Repeat);
             let plans = rehearsal.plan(batch, scope).await?;
-            for ((passage, stored), plan) in open.into_iter().zip(plans) {
+            let start = asynchronous.and_then(|cursor| self.start_of(cursor));
+            for ((passage, stored, sampled), mut plan) in open.into_iter().zip(plans) {
+                // An event before the start still shows whether the plugins work.
+                if let Some((id, start)) = start {
+                    if is_before(sampled, start) {
+                        drop_outputs(&mut plan);
+                    } else if let Some(starts) = &mut starts {
+                        let started = starts.entry(id).or_default();
+                        started.events += 1;
+                        started.messages += plan.deliveries.len() as u64;
+                    }
+                }
                 passage.add_plan(self.sides.account, &plan, stored);
 
                 let is_held = plan.deliveries.is_empty() && plan.writes.iter().next().is_some();
@@ -350,6 +379,18 @@ impl TopicRun {
             }
         }
         Ok(passages)
+    }
+}
+
+fn is_before(sampled: &Sampled, start: Start) -> bool {
+    start.sequence.is_some_and(|first| sampled.sequence < first)
+        || start.time.is_some_and(|time| sampled.accepted_at < time)
+}
+
+fn drop_outputs(plan: &mut Plan) {
+    plan.deliveries.clear();
+    for explained in &mut plan.explained {
+        explained.to.clear();
     }
 }
 

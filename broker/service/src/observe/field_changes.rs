@@ -1,0 +1,307 @@
+//! Notices when a field that a rule reads vanishes from a topic's events, or changes its type.
+//!
+//! Each node samples the retained events in the background, so a publish pays nothing and any node
+//! can answer. `rules` lists the fields, `profile` learns what is usual for each type of event, and
+//! this file chooses the events. No value of a field is kept.
+
+mod field;
+mod jq;
+mod profile;
+mod rules;
+
+use std::collections::BTreeMap;
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_model::catalog::TopicRoute;
+use millrace_model::log::query::EventsWanted;
+use millrace_model::observe::board::StatsKey;
+use millrace_model::observe::metric::{Stats as _, TopicStats};
+use millrace_model::{Account, Catalog, Name, Timestamp, TopicId};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::schema::{self, Schemas};
+use crate::{Observe, ServiceError};
+pub(in crate::observe) use profile::{Change, Deviation};
+use profile::{REPORTED_MS, TopicProfile};
+pub(in crate::observe) use rules::Reader;
+use rules::Rules;
+
+/// The pause between two rounds.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// How long a round may wait for groups.
+const ROUND_MAX: Duration = Duration::from_secs(5);
+
+/// The work of a round over all topics, in bytes. An event and a field cost more than their size.
+const ROUND_BYTES: usize = 4 << 20;
+const EVENT_BYTES: usize = 1_024;
+const FIELD_BYTES: usize = 8;
+
+/// How many consecutive events are read at once.
+const SLICE_EVENTS: u64 = 100;
+
+/// The first events of a topic's profile are spread over the last day, to learn what was usual.
+const LEARNING_EVENTS: u64 = 1_000;
+
+/// How many of its newest events a topic gives to each later round.
+const NEWEST_EVENTS: u64 = 200;
+
+/// The most pairs of a type and a field that a node follows. An account gets at most a quarter.
+const PAIRS_MAX: usize = 200_000;
+
+/// The changes that this node reports, by topic.
+#[derive(Default)]
+pub(in crate::observe) struct FieldChanges(Mutex<BTreeMap<TopicId, Arc<[Change]>>>);
+
+impl FieldChanges {
+    /// The changes of a topic, the oldest first.
+    pub(in crate::observe) fn of(&self, topic: TopicId) -> Arc<[Change]> {
+        self.0.lock().get(&topic).cloned().unwrap_or_default()
+    }
+
+    /// The number of changes of each topic that has any.
+    pub(in crate::observe) fn counts(&self) -> BTreeMap<TopicId, u64> {
+        let by_topic = self.0.lock();
+        let counts = by_topic.iter();
+        counts
+            .map(|(topic, changes)| (*topic, changes.len() as u64))
+            .collect()
+    }
+}
+
+#[derive(Default)]
+struct Sampler {
+    topics: BTreeMap<Name, Watched>,
+    /// The topic at which the last round has used up its budget.
+    stopped_at: Option<Name>,
+    /// The pairs that the profiles of each account have.
+    pairs: BTreeMap<Account, usize>,
+    schemas: Schemas,
+    bytes_left: usize,
+}
+
+/// What a node knows of one topic.
+struct Watched {
+    id: TopicId,
+    rules: Arc<Rules>,
+    profile: TopicProfile,
+    /// The first sequence that was neither read nor passed over; 0 before the first read.
+    next: u64,
+    /// The events that were read since the rules last gained a field.
+    sampled: u64,
+}
+
+impl Observe<'_> {
+    /// Samples the events of all topics whose rules read fields. Never ends.
+    pub async fn run_field_samples(self) {
+        let mut sampler = Sampler::default();
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            let catalog = self.context.log().catalog();
+            sampler.follow_catalog(&catalog);
+            self.sample_topics(&mut sampler, &catalog).await;
+
+            let now = self.context.clock().now();
+            *self.state.field_changes.0.lock() = sampler.changes(now);
+        }
+    }
+
+    /// Visits the topics that have new events, from where the last round has stopped.
+    async fn sample_topics(self, sampler: &mut Sampler, catalog: &Catalog) {
+        let deadline = Instant::now() + ROUND_MAX;
+        sampler.bytes_left = ROUND_BYTES;
+        let start = sampler.stopped_at.take();
+        let start = start.map_or(Bound::Unbounded, Bound::Excluded);
+
+        for (name, route) in catalog.topics.range((start, Bound::Unbounded)) {
+            let stats = self.state.watch.now(StatsKey::Topic(route.topic.id));
+            let stats = stats.and_then(|values| TopicStats::read(&values));
+            let state = stats.unwrap_or_default().state;
+            if state.retained == 0 {
+                continue;
+            }
+
+            let entry = sampler.topics.entry(name.clone());
+            let watched = entry.or_insert_with(|| Watched::new(catalog, route));
+            if watched.rules.is_empty() || state.published < watched.next {
+                continue;
+            }
+
+            // A topic that cannot be read now is visited again in the next round.
+            let sampling = self.sample_topic(sampler, catalog, route, deadline);
+            if let Err(error) = sampling.await {
+                tracing::debug!(topic = %name, %error, "cannot sample the events of a topic");
+            }
+            if sampler.bytes_left == 0 || Instant::now() >= deadline {
+                sampler.stopped_at = Some(name.clone());
+                return;
+            }
+        }
+    }
+
+    async fn sample_topic(
+        self,
+        sampler: &mut Sampler,
+        catalog: &Catalog,
+        route: &TopicRoute,
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
+        let topic = &route.topic;
+        let account = schema::owner(topic, Account::DEFAULT);
+        let room = sampler.room_of(account);
+        let Some(watched) = sampler.topics.get_mut(&topic.name) else {
+            return Ok(());
+        };
+        let mut schema = None;
+        if watched.rules.warns_since.is_some() {
+            schema = sampler.schemas.of(catalog, topic).await?;
+        }
+
+        let messaging = self.messaging();
+        let day_ago = Timestamp(self.context.clock().now().0.saturating_sub(REPORTED_MS));
+        let bounds = messaging.retained_page(topic, EventsWanted::Since(day_ago), 1);
+        let bounds = by_deadline(deadline, bounds).await?;
+        let end = bounds.last + 1;
+        let start = bounds.events.first().map_or(end, |event| event.sequence);
+
+        let pairs_max = watched.profile.pairs() + room;
+        for slice in slices(start.max(watched.next)..end, watched.sampled) {
+            let count = (slice.end - slice.start) as u32;
+            let page = messaging.read_with_erased(topic, EventsWanted::From(slice.start), count);
+            let page = by_deadline(deadline, page).await?;
+            let event_bytes = EVENT_BYTES + FIELD_BYTES * watched.rules.fields.len();
+            let cost = page.bytes + page.items.len() * event_bytes;
+            watched.sampled += page.items.len() as u64;
+            watched.next = slice.end;
+
+            let mut profile = std::mem::take(&mut watched.profile);
+            let pairs_before = profile.pairs();
+            let rules = Arc::clone(&watched.rules);
+            let schema = schema.clone();
+            let learn = move || {
+                profile.add_page(&page, &rules, schema.as_deref(), pairs_max);
+                profile
+            };
+            watched.profile = schema::in_lane(account, learn).await?;
+            *sampler.pairs.entry(account).or_default() += watched.profile.pairs() - pairs_before;
+
+            sampler.bytes_left = sampler.bytes_left.saturating_sub(cost);
+            if sampler.bytes_left == 0 {
+                return Ok(());
+            }
+        }
+        watched.next = end;
+        Ok(())
+    }
+}
+
+/// Gives up on a read from a group that may have no leader.
+async fn by_deadline<T>(
+    deadline: Instant,
+    read: impl Future<Output = Result<T, ServiceError>>,
+) -> Result<T, ServiceError> {
+    let result = tokio::time::timeout_at(deadline, read).await;
+    result.unwrap_or(Err(ServiceError::Overloaded("the group did not respond")))
+}
+
+/// Chooses the sequences to read among the `unread` ones, the oldest first.
+fn slices(unread: Range<u64>, sampled: u64) -> Vec<Range<u64>> {
+    let unread_count = unread.end.saturating_sub(unread.start);
+    if sampled < LEARNING_EVENTS && unread_count > LEARNING_EVENTS {
+        let last_index = LEARNING_EVENTS / SLICE_EVENTS - 1;
+        let offset = |index| (unread_count - SLICE_EVENTS) * index / last_index;
+        let starts = (0..=last_index).map(|index| unread.start + offset(index));
+        return starts.map(|start| start..start + SLICE_EVENTS).collect();
+    }
+
+    let mut first = unread.start;
+    if sampled >= LEARNING_EVENTS {
+        first = first.max(unread.end.saturating_sub(NEWEST_EVENTS));
+    }
+    let starts = (first..unread.end).step_by(SLICE_EVENTS as usize);
+    starts
+        .map(|start| start..unread.end.min(start + SLICE_EVENTS))
+        .collect()
+}
+
+impl Sampler {
+    /// Forgets deleted topics, and reads the rules of changed ones again.
+    fn follow_catalog(&mut self, catalog: &Catalog) {
+        self.pairs.clear();
+        self.topics.retain(|name, watched| {
+            let route = catalog.topics.get(name);
+            let Some(route) = route.filter(|route| route.topic.id == watched.id) else {
+                return false;
+            };
+            if !watched.rules.are_of(route) {
+                watched.replace_rules(Rules::of(catalog, route));
+            }
+
+            let account = name.account().unwrap_or_default();
+            *self.pairs.entry(account).or_default() += watched.profile.pairs();
+            true
+        });
+    }
+
+    /// How many more pairs the topics of an account may have.
+    fn room_of(&self, account: Account) -> usize {
+        let of_all: usize = self.pairs.values().sum();
+        let of_account = self.pairs.get(&account).copied().unwrap_or(0);
+        let own_room = (PAIRS_MAX / 4).saturating_sub(of_account);
+        own_room.min(PAIRS_MAX.saturating_sub(of_all))
+    }
+
+    fn changes(&self, now: Timestamp) -> BTreeMap<TopicId, Arc<[Change]>> {
+        let mut by_topic = BTreeMap::new();
+        for watched in self.topics.values() {
+            let changes = watched.profile.changes(&watched.rules, now);
+            if !changes.is_empty() {
+                by_topic.insert(watched.id, changes.into());
+            }
+        }
+        by_topic
+    }
+}
+
+impl Watched {
+    fn new(catalog: &Catalog, route: &TopicRoute) -> Self {
+        Self {
+            id: route.topic.id,
+            rules: Arc::new(Rules::of(catalog, route)),
+            profile: TopicProfile::default(),
+            next: 0,
+            sampled: 0,
+        }
+    }
+
+    fn replace_rules(&mut self, rules: Rules) {
+        // A new field has a past too. The others ignore the events that they have seen.
+        let mut fields = rules.fields.keys();
+        if fields.any(|field| !self.rules.fields.contains_key(field)) {
+            self.next = 0;
+            self.sampled = 0;
+        }
+
+        self.profile.keep_only(&rules, &self.rules);
+        self.rules = Arc::new(rules);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn field_samples_cover_the_past_at_first_and_then_the_newest_events() {
+        assert_eq!(slices(1..251, 0), [1..101, 101..201, 201..251]);
+        assert_eq!(slices(7..7, 0), []);
+        assert_eq!(slices(1..9_001, 1_000), [8_801..8_901, 8_901..9_001]);
+
+        let spread = slices(1..9_001, 999);
+        assert_eq!(spread.len(), 10);
+        assert_eq!([&spread[0], &spread[9]], [&(1..101), &(8_901..9_001)]);
+    }
+}
