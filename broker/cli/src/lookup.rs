@@ -17,6 +17,7 @@ use crate::client::response::decode;
 use crate::client::{Client, Endpoint, Group};
 use crate::failure::{self, Problem};
 use crate::input::stages::pins::Pin;
+use crate::input::table::Shape;
 use crate::output::{self, Output, count};
 use crate::resource::{self, ListArgs};
 
@@ -24,7 +25,7 @@ use crate::resource::{self, ListArgs};
 pub(crate) enum LookupVerb {
     /// List lookups
     List(ListArgs),
-    /// Show the versions of a lookup, and the stages that pin them
+    /// Show the shape and the versions of a lookup, and the stages that pin them
     Show {
         /// Name of the lookup
         name: String,
@@ -122,6 +123,10 @@ async fn show(client: &mut Client, out: Output, name: &str) -> Result<()> {
         "{} {name}; a new stage pins {default_version}",
         kind(&lookup)
     );
+    let heading = match shape(client, &lookup).await? {
+        Some(shape) => format!("{heading}\n{}\n{}", shape.summary(), shape.first_row()),
+        None => heading,
+    };
     let versions = Vec::from_iter(lookup.versions.iter().map(|stored| json!(stored)));
     out.headed_rows(&heading, &versions, &VERSION_COLUMNS, &response)?;
 
@@ -144,6 +149,30 @@ async fn show(client: &mut Client, out: Output, name: &str) -> Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Fetches the shape of a table's default version, unless the caller or the broker cannot give it.
+async fn shape(client: &mut Client, lookup: &Lookup) -> Result<Option<Shape>> {
+    if lookup.is_secret {
+        return Ok(None);
+    }
+    let path = [
+        "v1",
+        "lookups",
+        &lookup.name,
+        "versions",
+        &lookup.default_version,
+        "shape",
+    ];
+    match client.get_as(Endpoint::of(path)).await {
+        Ok(shape) => Ok(Some(shape)),
+        Err(error) if failure::has_code(&error, "forbidden") => {
+            failure::note("its columns are not shown: that needs lookup:use");
+            Ok(None)
+        }
+        Err(error) if failure::has_code(&error, "not_found") => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 async fn export(client: &mut Client, pin: &Pin) -> Result<()> {

@@ -23,6 +23,7 @@ mod rights;
 mod rolled_back;
 mod rollouts;
 mod safety;
+mod shapes;
 mod teams;
 mod tests;
 mod verdicts;

@@ -202,3 +202,40 @@ fn an_import_waits_for_the_secrets(source: &Broker) {
     let client = Client::patient(target.url(), Duration::from_secs(600));
     assert_eq!(plan_in_force(&client), "pro");
 }
+
+#[test]
+fn a_push_makes_room_within_the_limit_of_its_account() {
+    const ACCOUNT: &str = "222222222222";
+    let broker = Broker::start();
+    let create = format!("account create {ACCOUNT} --lookup-bytes 3500");
+    broker.cli(&create).ok();
+    let push_version = |version: u32, bytes: usize| {
+        let line = format!("customers --version {version} --account {ACCOUNT}");
+        push(
+            &broker,
+            &line,
+            &format!("id,plan\nc,{}\n", "x".repeat(bytes)),
+        )
+        .run()
+    };
+    let versions = || {
+        let show = format!("lookup show customers --account {ACCOUNT}");
+        let shown = printed_json(broker.cli(&show));
+        let stored = shown["versions"].as_array().unwrap().iter();
+        Value::from_iter(stored.map(|stored| stored["version"].clone()))
+    };
+
+    for version in 1..=5 {
+        push_version(version, 1_000).ok();
+    }
+    assert_eq!(versions(), json!(["5", "4", "3"]));
+
+    // The newest version stays, so deleting the others would not be enough.
+    assert!(
+        push_version(6, 3_000)
+            .exits(1)
+            .stderr
+            .contains("lookup_bytes")
+    );
+    assert_eq!(versions(), json!(["5", "4", "3"]));
+}

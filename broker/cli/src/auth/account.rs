@@ -43,6 +43,9 @@ pub(crate) struct AccountConfig {
     /// Maximum bytes stored across all queues and topics
     #[arg(long, value_name = "N")]
     stored_bytes: Option<u64>,
+    /// Maximum bytes of all stored versions of lookups [default: 1 GiB]
+    #[arg(long, value_name = "N")]
+    lookup_bytes: Option<u64>,
     #[command(flatten)]
     requests: RequestLimits,
 }
@@ -67,7 +70,8 @@ impl Resource for AccountConfig {
             .with("topics", self.topics)
             .with("queues", self.queues)
             .with("subscriptions", self.subscriptions)
-            .with("stored_bytes", self.stored_bytes);
+            .with("stored_bytes", self.stored_bytes)
+            .with("lookup_bytes", self.lookup_bytes);
         Ok(Fields::default()
             .with("display_name", self.display_name.as_ref())
             .with("disabled", self.disabled)

@@ -3,6 +3,8 @@
 mod events;
 pub(crate) mod webhook;
 
+use std::time::Duration;
+
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
@@ -10,12 +12,16 @@ use serde_json::Value;
 
 use super::search::SearchArgs;
 use crate::auth::resource_policy::ResourcePolicyVerb;
-use crate::client::Client;
-use crate::failure::Usage;
+use crate::client::{Client, Endpoint};
+use crate::failure::{self, Usage};
 use crate::input::stages::{AdmissionOptions, bypass};
 use crate::input::values::{JsonArg, Pair, SecondsOrUnlimited, labels};
+use crate::output::count;
 use crate::resource::{ArgHelp, Collection, Fields, Kind, Resource, Verbs};
 use webhook::WebhookOptions;
+
+/// How long `show` waits for the counters.
+const COUNT_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicVerb {
@@ -130,6 +136,25 @@ impl Resource for TopicConfig {
             .with("admission", admission)
             .with("webhook", self.webhook.setting(&current["webhook"])?)
             .with("labels", labels(&self.label)))
+    }
+
+    /// The settings are shown even if the topic's group cannot count.
+    async fn note_state(client: &mut Client, name: &str) {
+        let endpoint = Endpoint::of(["v1", "topics", name]).query("usage", Some(true));
+        let Ok(Ok(topic)) = tokio::time::timeout(COUNT_WAIT, client.get(endpoint)).await else {
+            return;
+        };
+
+        let counters = &topic["counters"];
+        if let Some(cut) = counters["cut_retention"]["text"].as_str() {
+            failure::note(&format!("it {cut}, because `retention_bytes` is reached"));
+        }
+        if let Some(events) = counters["forwarded"].as_u64() {
+            let events = count(events, "event");
+            failure::note(&format!(
+                "other topics have passed it {events}, which it does not retain"
+            ));
+        }
     }
 
     async fn note(&self, client: &mut Client, _: Option<&String>, name: &str) {

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use bytes::Bytes;
 use hyper::Method;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
 use super::response::decode;
@@ -12,6 +13,9 @@ use crate::output;
 
 /// [`prune`] keeps this many of the newest versions, for rollbacks.
 const KEPT_VERSIONS: usize = 10;
+
+/// The broker records no longer name for the column of a key.
+const KEY_NAME_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Lookup {
@@ -29,6 +33,9 @@ pub(crate) struct Lookup {
     /// The number of users that are not listed.
     #[serde(default)]
     pub(crate) hidden_users: u64,
+    /// The bytes of all lookups of the account, and their limit. Earlier releases omit them.
+    account_bytes: Option<u64>,
+    account_bytes_max: Option<u64>,
 }
 
 impl Lookup {
@@ -37,6 +44,14 @@ impl Lookup {
         let mut tried = self.users.iter().filter(|user| user.role == "trial");
         let user = tried.find(|user| user.version != self.default_version)?;
         Some(&user.version)
+    }
+
+    /// Whether a version is a secret, in use, the default, or needed for a rollback.
+    fn needs(&self, stored: &LookupVersion) -> bool {
+        self.is_secret
+            || stored.is_pinned
+            || stored.version == self.default_version
+            || self.previous_versions.contains(&stored.version)
     }
 
     pub(crate) fn version(&self, version: &str) -> Option<&LookupVersion> {
@@ -104,17 +119,20 @@ pub(crate) async fn show(client: &mut Client, name: &str) -> Result<Option<Looku
     }
 }
 
-/// Stores JSON Lines, or a table, as a version. Storing the same rows again changes nothing.
+/// Stores JSON Lines as a version. `key` names the key's column. Storing the same rows again
+/// changes nothing.
 pub(crate) async fn upload(
     client: &mut Client,
     name: &str,
     version: &str,
-    rows: impl Into<Bytes>,
+    (lines, key): (Bytes, Option<&str>),
     is_secret: bool,
 ) -> Result<LookupVersion> {
-    let lines: Bytes = rows.into();
     let endpoint = endpoint(name, version).query("secret", is_secret.then_some(true));
-    let headers = [("content-type", "application/x-ndjson")];
+    let key = key.filter(|key| !is_secret && key.len() <= KEY_NAME_BYTES_MAX);
+    let key = key.map(|key| utf8_percent_encode(key, NON_ALPHANUMERIC).to_string());
+    let mut headers = vec![("content-type", "application/x-ndjson")];
+    headers.extend(key.as_deref().map(|key| ("millrace-key-column", key)));
     let bar = output::progress(lines.len() as u64, "bytes", "uploading");
     let body = Payload::bytes(lines).with_progress(bar.clone());
 
@@ -142,20 +160,66 @@ pub(crate) async fn prune_except(
     name: &str,
     spared: Option<&str>,
 ) -> Result<Vec<String>> {
-    let mut deleted = Vec::new();
     let lookup = match show(client, name).await {
-        Ok(Some(lookup)) if !lookup.is_secret => lookup,
+        Ok(Some(lookup)) => lookup,
         Err(error) if !failure::has_code(&error, "forbidden") => return Err(error),
-        _ => return Ok(deleted),
+        _ => return Ok(Vec::new()),
     };
 
-    for stored in lookup.versions.into_iter().skip(KEPT_VERSIONS) {
-        let is_needed = stored.is_pinned || lookup.previous_versions.contains(&stored.version);
-        if is_needed || spared == Some(&stored.version) {
-            continue;
+    let old = lookup.versions.iter().skip(KEPT_VERSIONS);
+    let unneeded = old.filter(|stored| !lookup.needs(stored) && spared != Some(&stored.version));
+    delete_versions(client, name, unneeded.collect()).await
+}
+
+/// Deletes as many of a table's oldest unneeded versions as a new `version` of so many bytes needs
+/// to fit into the account's limit. Deletes none if that would not be enough.
+pub(crate) async fn make_room(
+    client: &mut Client,
+    name: &str,
+    version: &str,
+    bytes: u64,
+) -> Result<()> {
+    // The upload reports whatever is wrong.
+    let Ok(Some(lookup)) = show(client, name).await else {
+        return Ok(());
+    };
+    let limit = lookup.account_bytes_max.unwrap_or(u64::MAX);
+    let mut lacking = (lookup.account_bytes.unwrap_or(0) + bytes).saturating_sub(limit);
+    if lookup.version(version).is_some() {
+        return Ok(());
+    }
+
+    let mut chosen = Vec::new();
+    for stored in lookup.versions.iter().rev() {
+        if lacking > 0 && !lookup.needs(stored) {
+            lacking = lacking.saturating_sub(stored.bytes);
+            chosen.push(stored);
         }
+    }
+    if lacking > 0 {
+        return Ok(());
+    }
+
+    let deleted = delete_versions(client, name, chosen).await?;
+    if !deleted.is_empty() {
+        let versions = output::count(deleted.len() as u64, "old version");
+        failure::note(&format!(
+            "deleted {versions} of the lookup {name} to make room"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the versions that it could delete.
+async fn delete_versions(
+    client: &mut Client,
+    name: &str,
+    versions: Vec<&LookupVersion>,
+) -> Result<Vec<String>> {
+    let mut deleted = Vec::new();
+    for stored in versions {
         let Err(error) = client.delete(endpoint(name, &stored.version)).await else {
-            deleted.push(stored.version);
+            deleted.push(stored.version.clone());
             continue;
         };
         match failure::code(&error) {

@@ -4,24 +4,30 @@
 //! mean two tables is refused.
 
 mod csv;
+mod doubts;
 mod file;
 mod json;
+mod ranges;
 mod rows;
+mod shape;
 #[cfg(test)]
 mod tests;
+mod types;
 
 use std::cmp::Ordering;
 use std::path::Path;
 
 use anyhow::{Result, anyhow};
-use bytes::Bytes;
 use data_encoding::HEXLOWER;
+use encoding_rs::Encoding;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
 use crate::failure;
-use rows::{Mistake, Row, Rows};
+use rows::{Mistake, Row, Rows, find_column};
+pub(crate) use shape::{Loss, Shape};
+pub(crate) use types::{ColumnType, ColumnTypes};
 
 /// How the rows of a file become keys and values.
 #[derive(Debug, Clone, Default)]
@@ -32,11 +38,26 @@ pub(crate) struct TableOptions {
     pub(crate) value: Option<String>,
     /// The delimiter of CSV. By default, it is detected.
     pub(crate) delimiter: Option<char>,
+    /// The names of the columns of CSV that has no header.
+    pub(crate) columns: Option<Vec<String>>,
+    /// By default, the file is UTF-8, or UTF-16 with a byte order mark.
+    pub(crate) encoding: Option<&'static Encoding>,
+    pub(crate) types: ColumnTypes,
+}
+
+/// Finds an encoding by any of its usual names.
+pub(crate) fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
+    Encoding::for_label_no_replacement(name.as_bytes())
+        .ok_or("expected an encoding such as windows-1252, gb18030 or shift_jis")
 }
 
 /// At least one row, sorted by key, without duplicates and within the broker's limits.
 pub(crate) struct Table {
     rows: Vec<Row>,
+    /// The name of the key's column.
+    key: Option<String>,
+    /// The signs that its file means something else, each with the file's name.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// How a table differs from an earlier one, in rows.
@@ -64,26 +85,94 @@ impl Table {
     fn read_into(mut rows: Rows, path: &Path, options: &TableOptions) -> Result<Self> {
         let name = file::name(path);
         let is_secret = rows.is_secret;
-        let text = file::read(path, is_secret)?;
+        let text = file::read(path, options, is_secret)?;
         let explain = |mistake: Mistake| mistake.explain(&name, &text, is_secret);
-
-        let mut notes = Vec::new();
         if text.trim_start().is_empty() {
             return Err(explain(Mistake::in_file("it is empty")));
         }
-        match file::format(path, &text, options) {
-            file::Format::Csv => notes = csv::read(&text, options, &mut rows).map_err(explain)?,
-            file::Format::Json => json::read(&text, options, &mut rows).map_err(explain)?,
-            file::Format::JsonLines => {
-                json::read_lines(&text, options, &mut rows).map_err(explain)?;
+
+        let format = file::format(path, &text, options);
+        let read = match format {
+            file::Format::Csv => csv::read,
+            file::Format::Json => json::read,
+            file::Format::JsonLines => json::read_lines,
+        };
+        read(&text, options, &mut rows).map_err(explain)?;
+        let mut table = Self::of(&mut rows, &text).map_err(explain)?;
+
+        if !is_secret {
+            if rows.key_type.is_none() {
+                let doubt = doubts::about_keys(&table.rows, table.key.as_deref());
+                rows.warnings.extend(doubt);
+            }
+            if matches!(format, file::Format::Csv) {
+                rows.warnings
+                    .extend(doubts::about_columns(&table.rows, options));
             }
         }
-        let rows = rows.into_sorted(&text).map_err(explain)?;
-
-        for note in notes {
+        for note in rows.notes {
             failure::note(&format!("{name}: {note}"));
         }
-        Ok(Self { rows })
+        let warnings = rows.warnings.iter();
+        table.warnings = warnings.map(|text| format!("{name}: {text}")).collect();
+        Ok(table)
+    }
+
+    /// `text` is the file that the rows come from.
+    fn of(rows: &mut Rows, text: &str) -> Result<Self, Mistake> {
+        let mut sorted = rows.take_sorted(text)?;
+        if rows.key_type == Some(ColumnType::Cidr) {
+            sorted = ranges::flatten(&sorted)?.take_sorted("")?;
+        }
+        Ok(Self {
+            rows: sorted,
+            key: rows.key.clone(),
+            warnings: Vec::new(),
+        })
+    }
+
+    /// Builds a table that stands in for this one, which was read with `options`. If those have
+    /// types, its keys and cells get the types of this table.
+    ///
+    /// # Errors
+    /// As [`Table::from_rows`], or a key or cell does not suit its type.
+    pub(crate) fn stand_in(
+        &self,
+        options: &TableOptions,
+        given: Map<String, Value>,
+    ) -> Result<Self> {
+        if options.types.is_empty() {
+            return Self::from_rows(given);
+        }
+        let typed_names = Vec::from_iter(options.types.keys());
+        let type_of =
+            |name: &str| Some(options.types[typed_names[find_column(&typed_names, name)?]]);
+        let shape = self.shape();
+        let convert = |column: &str, cell: &mut Value| {
+            let column_type = match type_of(options.value.as_deref().unwrap_or(column)) {
+                None if shape.is_text(column) && !cell.is_string() => ColumnType::Text,
+                None => return Ok(()),
+                Some(column_type) => column_type,
+            };
+            let json = column_type.convert(&serde_json::value::to_raw_value(cell)?);
+            let json = json.map_err(|expected| anyhow!("the cell {cell} must be {expected}"))?;
+            *cell = serde_json::from_str(&json)?;
+            anyhow::Ok(())
+        };
+
+        let explain = |mistake: Mistake| anyhow!("{}", mistake.cause);
+        let mut rows = Rows::default();
+        rows.key_type = self.key.as_deref().and_then(type_of);
+        for (key, mut value) in given {
+            match &mut value {
+                Value::Object(cells) => cells
+                    .iter_mut()
+                    .try_for_each(|(name, cell)| convert(name, cell))?,
+                cell => convert("", cell)?,
+            }
+            rows.add(0, &key, &value.to_string()).map_err(explain)?;
+        }
+        Self::of(&mut rows, "").map_err(explain)
     }
 
     /// Builds a table from keys and their values.
@@ -97,8 +186,7 @@ impl Table {
         for (key, value) in given {
             rows.add(0, &key, &value.to_string()).map_err(explain)?;
         }
-        let rows = rows.into_sorted("").map_err(explain)?;
-        Ok(Self { rows })
+        Self::of(&mut rows, "").map_err(explain)
     }
 
     /// Reads the text of a JSON object of keys and values. Numbers keep their digits.
@@ -111,8 +199,7 @@ impl Table {
         let mut rows = Rows::default();
         rows.is_secret = is_secret;
         json::read_object(json, &mut rows).map_err(explain)?;
-        let rows = rows.into_sorted("").map_err(explain)?;
-        Ok(Self { rows })
+        Self::of(&mut rows, "").map_err(explain)
     }
 
     /// Reads the lines that the broker returns.
@@ -125,8 +212,7 @@ impl Table {
 
         let mut rows = Rows::default();
         json::read_lines(text, &TableOptions::default(), &mut rows).map_err(explain)?;
-        let rows = rows.into_sorted(text).map_err(explain)?;
-        Ok(Self { rows })
+        Self::of(&mut rows, text).map_err(explain)
     }
 
     /// Returns the first 64 bits of the SHA-256 of the lines, in hex. Never use it for a secret,
@@ -137,6 +223,23 @@ impl Table {
 
     pub(crate) fn len(&self) -> usize {
         self.rows.len()
+    }
+
+    /// Never use it for a secret, since it has a row.
+    pub(crate) fn shape(&self) -> Shape {
+        Shape::of(&self.rows, self.key.clone())
+    }
+
+    /// Returns the body of an upload, with the name of the key's column.
+    pub(crate) fn to_upload(&self) -> (bytes::Bytes, Option<&str>) {
+        (self.to_lines().into(), self.key.as_deref())
+    }
+
+    /// Returns its size in the broker, which adds 8 bytes to each row and 10 to the table.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        let rows = self.rows.iter();
+        let bytes: usize = rows.map(|row| row.key.len() + row.value().len() + 8).sum();
+        bytes as u64 + 10
     }
 
     /// Returns the body of an upload: one `{"key": …, "value": …}` a line.
@@ -177,12 +280,6 @@ impl Table {
         changes.added += new_rows.len() as u64;
         changes.removed += old_rows.len() as u64;
         changes
-    }
-}
-
-impl From<&Table> for Bytes {
-    fn from(table: &Table) -> Self {
-        table.to_lines().into()
     }
 }
 

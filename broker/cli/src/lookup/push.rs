@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::client::lookups::{self, Lookup, LookupUser, LookupVersion};
 use crate::failure::{self, Usage};
 use crate::input::stages::pins;
-use crate::input::table::{RowChanges, Table, TableOptions};
+use crate::input::table::{self, ColumnType, Loss, RowChanges, Shape, Table, TableOptions};
 use crate::output::{Output, count};
 
 const HELP: &str = "\
@@ -20,11 +20,12 @@ Examples:
   millrace lookup push customers customers.csv --key id
   millrace lookup push customers customers.csv --key id --deploy
   millrace lookup push regions regions.csv --key country --value region
+  millrace lookup push limits limits.csv --columns id,limit --type limit=number
   millrace lookup push keys - --secret --version 2027-01 < keys.json
 
 The file is CSV with a header, a JSON object of keys and values, or JSON objects in an array or in
-lines. A row's value is an object of its other columns. The cells of CSV are text. The same rows
-give the same version, whatever their order and encoding.
+lines. A row's value is an object of its other columns. The cells of CSV are text, unless their
+column has a type. The same rows give the same version, whatever their order and encoding.
 
 A secret lookup maps names to strings, as in {\"email\": \"KEY\"}. It is never shown again.";
 
@@ -51,6 +52,15 @@ pub(crate) struct PushArgs {
     /// Delimiter of CSV: a character, or `tab` [default: detect a comma, semicolon or tab]
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<char>,
+    /// Type of a column: text, number, boolean, or cidr for the key; repeatable
+    #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = column_type)]
+    types: Vec<(String, ColumnType)>,
+    /// Names of the columns of CSV without a header, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    columns: Option<Vec<String>>,
+    /// Encoding of the file, such as windows-1252 [default: UTF-8]
+    #[arg(long, value_name = "NAME", value_parser = table::encoding)]
+    encoding: Option<&'static encoding_rs::Encoding>,
     /// Name of the version [default: a digest of the rows]
     #[arg(long, value_name = "VERSION", value_parser = pins::version)]
     version: Option<String>,
@@ -75,6 +85,11 @@ fn delimiter(text: &str) -> Result<char, &'static str> {
     }
 }
 
+fn column_type(text: &str) -> Result<(String, ColumnType), &'static str> {
+    let (column, word) = text.rsplit_once('=').ok_or("expected COLUMN=TYPE")?;
+    Ok((column.to_owned(), word.parse()?))
+}
+
 /// The result of a push.
 #[derive(Serialize)]
 struct Pushed {
@@ -82,6 +97,9 @@ struct Pushed {
     stored: LookupVersion,
     /// Whether the broker already had this version.
     existed: bool,
+    /// `None` for a secret.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shape: Option<Shape>,
     #[serde(skip_serializing_if = "Option::is_none")]
     previous: Option<Previous>,
     /// The old versions that were deleted.
@@ -98,19 +116,28 @@ struct Previous {
     /// `None` if its rows cannot be read.
     #[serde(flatten)]
     changes: Option<RowChanges>,
+    /// What a rule for it would miss in the new version.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    losses: Vec<Loss>,
 }
 
 impl PushArgs {
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
         let table = self.read()?;
+        table.warnings.iter().for_each(|text| failure::warn(text));
         let name = &self.name;
         let version = self.version.clone().unwrap_or_else(|| table.version());
 
         let before = show_if_allowed(client, name).await?;
-        let stored = lookups::upload(client, name, &version, &table, self.secret).await?;
+        if !self.deploy.is_dry_run() {
+            lookups::make_room(client, name, &version, table.stored_bytes()).await?;
+        }
+        let stored =
+            lookups::upload(client, name, &version, table.to_upload(), self.secret).await?;
         let mut pushed = Pushed {
             stored,
             existed: false,
+            shape: (!self.secret).then(|| table.shape()),
             previous: None,
             pruned: Vec::new(),
             outdated_users: Vec::new(),
@@ -128,6 +155,13 @@ impl PushArgs {
         }
 
         if !self.deploy.deploy {
+            // The plan of a deployment has this warning too.
+            if let Some(previous) = &pushed.previous
+                && !previous.losses.is_empty()
+            {
+                let losses = Loss::describe_all(&previous.losses);
+                failure::warn(&format!("unlike {name}@{}, it {losses}", previous.version));
+            }
             let advice = before.and_then(|before| pushed.advice(&before));
             let lines = Vec::from_iter(pushed.summary().into_iter().chain(advice));
             return out.done(&lines.join("\n"), &serde_json::to_value(&pushed)?);
@@ -148,6 +182,9 @@ impl PushArgs {
             key: self.key.clone(),
             value: self.value.clone(),
             delimiter: self.delimiter,
+            columns: self.columns.clone(),
+            encoding: self.encoding,
+            types: self.types.iter().cloned().collect(),
         };
         if !self.secret {
             return Table::read(&self.file, &options);
@@ -189,9 +226,14 @@ async fn compare(
     };
 
     let mut changes = None;
+    let mut losses = Vec::new();
     if !lookup.is_secret {
         match lookups::download(client, &lookup.name, &default.version).await {
-            Ok(lines) => changes = Some(table.compare(&Table::from_lines(&lines)?)),
+            Ok(lines) => {
+                let old = Table::from_lines(&lines)?;
+                changes = Some(table.compare(&old));
+                losses = table.shape().losses(&old.shape());
+            }
             Err(error) if failure::has_code(&error, "forbidden") => {}
             Err(error) => return Err(error),
         }
@@ -200,6 +242,7 @@ async fn compare(
         version: default.version.clone(),
         rows: default.rows,
         changes,
+        losses,
     }))
 }
 
@@ -224,6 +267,9 @@ impl Pushed {
         let mut lines = vec![format!("{name}@{version} {verb} stored: {size}")];
         if self.existed && self.stored.is_secret {
             lines.push("it is sealed with the newest shared secret".to_owned());
+        }
+        if let Some(shape) = &self.shape {
+            lines.extend([shape.summary(), shape.first_row()]);
         }
 
         if let Some(previous) = &self.previous {

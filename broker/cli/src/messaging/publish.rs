@@ -188,8 +188,8 @@ fn print_notes(out: Output, json: &Value, is_topic: bool) -> Result<()> {
     let Published { messages } = decode(json)?;
     if is_topic && messages.iter().any(|result| result.deliveries == Some(0)) {
         failure::note(
-            "0 deliveries: the event was filtered out, dropped or parked, or an asynchronous \
-             subscription takes it later; see `millrace explain TOPIC ID`",
+            "0 deliveries: the event was filtered out, dropped or parked, or it waits for an \
+             asynchronous subscription; see `millrace explain TOPIC ID`",
         );
     }
     note_duplicates(messages.iter().filter(|result| result.duplicate).count() as u64);

@@ -51,6 +51,9 @@ pub(crate) struct NotifierConfig {
     /// Send a notification from each node when the cluster loses its quorum [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     emergency: Option<bool>,
+    /// Get all built-in alarms, those of later releases included [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    built_in_alarms: Option<bool>,
     /// Interval between heartbeats that confirm alarms are being evaluated, in seconds [default:
     /// never]
     #[arg(long, value_name = "S")]
@@ -66,6 +69,7 @@ impl Resource for NotifierConfig {
             "topic",
             "queue",
             "emergency",
+            "built_in_alarms",
             "heartbeat_seconds",
         ],
         columns: &["name", "webhook/url", "slack", "email/to", "topic", "queue"],
@@ -103,6 +107,7 @@ impl Resource for NotifierConfig {
 
         let fields = fields
             .with("emergency", self.emergency)
+            .with("built_in_alarms", self.built_in_alarms)
             .with("heartbeat_seconds", self.heartbeat_seconds);
         if fields.0.is_empty() || !has_target {
             let why = "a destination is required, such as --webhook https://example.com/alarms or \

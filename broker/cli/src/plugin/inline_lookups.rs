@@ -91,8 +91,14 @@ impl Cases {
     pub(super) async fn upload(&self, temporary: &mut Client) -> Result<()> {
         for lookup in &self.inline {
             let InlineLookup { name, table, .. } = lookup;
-            let uploaded =
-                lookups::upload(temporary, name, &table.version(), table, lookup.is_secret).await;
+            let uploaded = lookups::upload(
+                temporary,
+                name,
+                &table.version(),
+                table.to_upload(),
+                lookup.is_secret,
+            )
+            .await;
             uploaded.with_context(|| format!("the lookup {name}"))?;
         }
         Ok(())

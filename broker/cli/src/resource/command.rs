@@ -28,6 +28,9 @@ pub(crate) trait Resource: Args {
     /// Prints notes after a `create` or an `update`. `topic` is set if the kind belongs to topics.
     async fn note(&self, _client: &mut Client, _topic: Option<&String>, _name: &str) {}
 
+    /// Prints notes after a `show` for people.
+    async fn note_state(_client: &mut Client, _name: &str) {}
+
     async fn create(&self, collection: &mut Collection, name: &str) -> Result<()> {
         collection.create(name, self.fields(&Value::Null)?).await
     }
@@ -84,7 +87,13 @@ impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
                 config.note(&mut collection.client, topic, name).await;
                 Ok(())
             }
-            "show" => collection.show(name).await,
+            "show" => {
+                collection.show(name).await?;
+                if !collection.out.is_json() {
+                    R::note_state(&mut collection.client, name).await;
+                }
+                Ok(())
+            }
             "update" => {
                 let config = R::from_arg_matches(matches)?;
                 let mut unset = Vec::new();

@@ -61,7 +61,7 @@ pub(super) fn with_table() -> (Broker, Checkout) {
 }
 
 #[test]
-fn a_new_table_is_one_change_whose_plan_counts_rows_and_shows_none() {
+fn a_new_table_is_one_change_whose_plan_counts_rows_and_posts_none() {
     let (broker, project) = with_table();
     let client = broker.client();
     project.assert_in_sync();
@@ -83,7 +83,10 @@ fn a_new_table_is_one_change_whose_plan_counts_rows_and_shows_none() {
     let restricted = project.command("plan").token(Some(&token)).run().ok();
     assert_contains(&restricted, "from 20 to 19 rows. Comparing the rows needs");
 
-    for form in ["table", "json", "markdown"] {
+    let text = project.run("plan --upload").ok();
+    assert_contains(&text, r#"first row "client0": {"plan":"free"}"#);
+    assert!(!text.contains("client19"), "{text}");
+    for form in ["json", "markdown"] {
         let plan = project.run(&format!("plan --upload --output {form}")).ok();
         assert!(
             !plan.contains("client0") && !plan.contains("client19"),

@@ -11,7 +11,7 @@ use millrace_trust::text;
 
 use super::apply::{self, ApplyOptions, Run};
 use super::file::{DEFAULT_FILE, FILE_BYTES_MAX, Project};
-use super::item::{Action, Exit, Item, Plan, SHRUNK};
+use super::item::{Action, Exit, Item, Plan, RESHAPED, SHRUNK};
 use super::pins::{self, LOOKUPS};
 use super::plan::{self, Options};
 use super::report::Report;
@@ -69,8 +69,8 @@ struct RolloutArgs {
     /// Switch the routing at once, whatever rollout the file asks for
     #[arg(long)]
     now: bool,
-    /// Go on despite guard_exceeded, outage, mixed, stranded, exposed or shrunk, optionally with
-    /// :NAME, or allow a plugin's new permission; repeatable
+    /// Go on despite guard_exceeded, outage, mixed, stranded, exposed, shrunk or reshaped,
+    /// optionally with :NAME, or allow a plugin's new permission; repeatable
     #[arg(long, value_name = "OBJECTION", value_parser = objection)]
     accept: Vec<String>,
 }
@@ -88,13 +88,13 @@ impl RolloutArgs {
 
 pub(super) fn objection(text: &str) -> Result<String, &'static str> {
     match text.split_once(':').map_or(text, |(code, _)| code) {
-        "guard_exceeded" | "outage" | "mixed" | "stranded" | "exposed" | SHRUNK => {
+        "guard_exceeded" | "outage" | "mixed" | "stranded" | "exposed" | SHRUNK | RESHAPED => {
             Ok(text.to_owned())
         }
         "world" | "import" | "destination" | "attribute" | "data" => Ok(text.to_owned()),
         _ => Err(
-            "the objections are guard_exceeded, outage, mixed, stranded, exposed and shrunk, or a \
-             plugin's new permission, such as import:wasi",
+            "the objections are guard_exceeded, outage, mixed, stranded, exposed, shrunk and \
+             reshaped, or a plugin's new permission, such as import:wasi",
         ),
     }
 }

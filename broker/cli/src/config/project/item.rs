@@ -13,7 +13,7 @@ use super::merge::Merge;
 use super::outcomes::Outcomes;
 use super::record::LastApplied;
 use super::strategy::Strategy;
-use super::table_change::TableChange;
+use super::table_change::{NewTable, TableChange};
 use super::unit::{ChangeState, Membership, ROUTING_FIELDS, Role, Unit};
 use super::upload::Upload;
 use super::verdict::Warning;
@@ -26,6 +26,9 @@ use crate::output::one_line;
 
 /// The objection to a table that loses half of its rows.
 pub(super) const SHRUNK: &str = "shrunk";
+
+/// The objection to a table that has lost a column or the order of its keys, and changes outcomes.
+pub(super) const RESHAPED: &str = "reshaped";
 
 /// The code of a blocker that ends with somebody else's trial.
 pub(super) const ON_TRIAL: &str = "on_trial";
@@ -421,6 +424,8 @@ pub(super) struct Plan {
     /// The secret lookups that it has. Only an upload shows whether their content is the same.
     pub(super) stored_secrets: Vec<Upload>,
     pub(super) tables: Vec<TableChange>,
+    /// The tables of the file that no stage pins yet.
+    pub(super) new_tables: Vec<NewTable>,
     pub(super) notes: Vec<String>,
 }
 

@@ -17,7 +17,7 @@ pub(super) struct Outcomes {
     events: u64,
     reached: u64,
     rare: u64,
-    changed: u64,
+    pub(super) changed: u64,
     pub(super) since: Option<String>,
     queues: Vec<QueueRow>,
     failing: Vec<CountRow>,

@@ -170,7 +170,8 @@ impl Planner<'_> {
         together::note_renames(items);
 
         plan.notes = self.review(client, items, &mut plan.units).await?;
-        plan.tables = self.compare_tables(client, items).await?;
+        plan.tables = self.compare_tables(client, items, &plan.units).await?;
+        plan.new_tables = self.new_tables(items);
         effects::find_losses(client, items).await?;
         together::note_postponed_deletions(items);
         together::note_deleted_destinations(items);

@@ -35,8 +35,8 @@ pub(crate) struct PushOptions {
     /// Switch at once, without a canary
     #[arg(long, requires = "deploy")]
     now: bool,
-    /// Go on despite shrunk, unchecked, guard_exceeded, outage or mixed, optionally with :NAME;
-    /// repeatable
+    /// Go on despite shrunk, reshaped, unchecked, guard_exceeded, outage or mixed, optionally with
+    /// :NAME; repeatable
     #[arg(long, value_name = "OBJECTION", value_parser = push_objection, requires = "deploy")]
     accept: Vec<String>,
     /// Reason to record with the change
@@ -51,8 +51,9 @@ fn push_objection(text: &str) -> Result<String, &'static str> {
     if text.split(':').next() == Some(UNCHECKED) {
         return Ok(text.to_owned());
     }
-    objection(text)
-        .map_err(|_| "the objections are shrunk, unchecked, guard_exceeded, outage and mixed")
+    objection(text).map_err(
+        |_| "the objections are shrunk, reshaped, unchecked, guard_exceeded, outage and mixed",
+    )
 }
 
 /// Leaves room for the lookup's name and version, with which the recorded reason begins.

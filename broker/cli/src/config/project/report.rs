@@ -125,6 +125,8 @@ impl Report<'_> {
         if self.project.pushed_lookup.is_none() || self.plan.tables.len() > 1 {
             text.extend(self.plan.tables.iter().map(|table| table.line() + "\n\n"));
         }
+        let new_tables = self.plan.new_tables.iter();
+        text.extend(new_tables.map(|table| table.lines(true).join("\n") + "\n\n"));
         text.extend(self.plan.outcomes().map(|outcomes| outcomes.text() + "\n"));
 
         // An item with details stands between blank lines. The others follow each other directly.
@@ -179,6 +181,7 @@ impl Report<'_> {
 
         if !self.project.used_lookups().is_empty() || self.project.pushed_lookup.is_some() {
             report["lookups"] = json!(self.plan.tables);
+            report["tables"] = json!(self.plan.new_tables);
             report["lookup_uploads"] = json!(lookup_uploads);
         }
         report

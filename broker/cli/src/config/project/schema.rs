@@ -217,6 +217,9 @@ fn lookup() -> Value {
         "key": text("The column that has the keys."),
         "value": text("The only column to keep as the value."),
         "delimiter": text("The character between the cells, or `tab`."),
+        "types": map_of(&json!({"enum": ["text", "number", "boolean", "cidr"]})),
+        "columns": {"type": "array", "items": text("A column of CSV that has no header.")},
+        "encoding": text("The encoding of the file, such as windows-1252."),
     });
     let secret = json!({
         "version": text("Change it whenever a secret changes."),

@@ -1,9 +1,9 @@
-//! What a plan says about a new version of a lookup: counts of rows, and never a row.
+//! What a plan says about a new version of a lookup: counts of rows, and its shape.
 
 use serde::Serialize;
 
-use crate::input::table::RowChanges;
-use crate::output::count;
+use crate::input::table::{Loss, RowChanges, Shape};
+use crate::output::{count, one_line};
 
 /// A smaller table can lose half of its rows without an objection.
 const SHRUNK_ROWS_MIN: u64 = 10;
@@ -23,6 +23,34 @@ pub(super) struct TableChange {
     /// `None` for a secret, and without the permission to read the rows.
     #[serde(flatten)]
     pub(super) rows: Option<RowChanges>,
+    /// What a rule for the old version would miss in the new one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) losses: Vec<Loss>,
+    /// The names of the columns of the new version.
+    #[serde(skip)]
+    pub(super) columns: Vec<String>,
+}
+
+/// A table of the project file that the plan begins to use.
+#[derive(Debug, Serialize)]
+pub(super) struct NewTable {
+    pub(super) lookup: String,
+    pub(super) shape: Shape,
+    /// The signs that its file means something else.
+    pub(super) warnings: Vec<String>,
+}
+
+impl NewTable {
+    /// Only the text of a plan has a row. Its other forms are posted and stored.
+    pub(super) fn lines(&self, has_row: bool) -> Vec<String> {
+        let mut lines = vec![format!("Table {}: {}", self.lookup, self.shape.summary())];
+        if has_row {
+            lines.push(format!("  {}", self.shape.first_row()));
+        }
+        let warnings = self.warnings.iter();
+        lines.extend(warnings.map(|text| format!("  warning: {}", one_line(text))));
+        lines
+    }
 }
 
 impl TableChange {
@@ -50,6 +78,12 @@ impl TableChange {
             }
             None => format!("{line}. Comparing the rows needs `lookup:use`."),
         }
+    }
+
+    /// Says what the new version lacks of the old one's shape, if anything.
+    pub(super) fn reshaping(&self) -> Option<String> {
+        let losses = Loss::describe_all(&self.losses);
+        (!losses.is_empty()).then(|| format!("the new version of lookup {} {losses}", self.lookup))
     }
 
     /// Says so if at least half of the rows vanish, as in a truncated export.

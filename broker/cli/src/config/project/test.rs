@@ -79,6 +79,14 @@ async fn run_environment(mut project: Project, out: Output) -> Result<Vec<Outcom
         ));
     }
 
+    let tables = project
+        .lookups
+        .values()
+        .filter_map(|defined| defined.table.as_ref());
+    for warning in tables.flat_map(|table| &table.warnings) {
+        failure::warn(warning);
+    }
+
     project.use_test_lookups(&Definitions::new());
     let routing = keep_routing(project.clone());
     let mut sandbox = Sandbox::start(&routing).await?;

@@ -70,11 +70,12 @@ impl Upload {
         };
 
         let version = &definition.version;
+        lookups::make_room(client, &self.name, version, table.stored_bytes()).await?;
         match lookups::upload(
             client,
             &self.name,
             version,
-            table.as_ref(),
+            table.to_upload(),
             definition.is_secret,
         )
         .await

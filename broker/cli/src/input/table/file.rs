@@ -5,13 +5,14 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
+use encoding_rs::Encoding;
 use millrace_trust::text;
 
 use super::TableOptions;
 use super::rows::{TABLE_BYTES_MAX, line_at};
 
 /// The first bytes of files that are mistaken for tables, each with the cause of the error.
-const OTHER_FORMATS: [(&[u8], &str); 8] = [
+const OTHER_FORMATS: [(&[u8], &str); 9] = [
     (
         b"PK\x03\x04",
         "it is a workbook such as .xlsx, or a ZIP archive; export the table as CSV",
@@ -32,10 +33,14 @@ const OTHER_FORMATS: [(&[u8], &str); 8] = [
         b"SQLite format 3\0",
         "it is an SQLite database; export the table as CSV",
     ),
+    (b"PAR1\x15", "it is a Parquet file; export the table as CSV"),
     (b"<?xml", "it is XML; export the table as CSV"),
     (b"<!DOCTYPE", "it is a web page; export the table as CSV"),
     (b"<html", "it is a web page; export the table as CSV"),
 ];
+
+const OTHER_ENCODING: &str = "Or name its encoding, as in --encoding windows-1252 (`encoding` in a \
+    project file).";
 
 pub(super) enum Format {
     Csv,
@@ -54,7 +59,7 @@ pub(super) fn name(path: &Path) -> String {
 
 /// Reads a file as text whose lines end with line feeds. That includes the line breaks inside
 /// quoted cells, which differ between checkouts and must not create a new version.
-pub(super) fn read(path: &Path, is_secret: bool) -> Result<String> {
+pub(super) fn read(path: &Path, options: &TableOptions, is_secret: bool) -> Result<String> {
     let name = name(path);
     let bytes = read_bytes(path).with_context(|| format!("cannot read {name}"))?;
 
@@ -67,11 +72,14 @@ pub(super) fn read(path: &Path, is_secret: bool) -> Result<String> {
         bail!("{name}: it exceeds a table's limit of 64 MiB; remove columns or rows");
     }
 
-    let mut text = match text::decode(&name, &bytes) {
-        Ok(text) => text,
-        // The decoder's error shows a byte.
-        Err(_) if is_secret => bail!("{name}: it is not UTF-8; save it as UTF-8"),
-        Err(error) => return Err(error.into()),
+    let mut text = match options.encoding {
+        Some(encoding) => decode(&bytes, encoding).with_context(|| name.clone())?,
+        None => match text::decode(&name, &bytes) {
+            Ok(text) => text,
+            // The decoder's error shows a byte.
+            Err(_) if is_secret => bail!("{name}: it is not UTF-8; save it as UTF-8"),
+            Err(error) => bail!("{error}\n  {OTHER_ENCODING}"),
+        },
     };
     if text.contains('\r') {
         text = with_line_feeds(&text);
@@ -82,6 +90,23 @@ pub(super) fn read(path: &Path, is_secret: bool) -> Result<String> {
         bail!("{name}, line {line}: it has a NUL byte, so it is not text; save it as UTF-8");
     }
     Ok(text)
+}
+
+/// Refuses a file that is UTF-8 after all, whose letters another encoding would garble.
+fn decode(bytes: &[u8], encoding: &'static Encoding) -> Result<String> {
+    let is_utf8 = !bytes.is_ascii() && std::str::from_utf8(bytes).is_ok();
+    if is_utf8 && encoding != encoding_rs::UTF_8 {
+        bail!(
+            "it is UTF-8, and not {}; omit the encoding",
+            encoding.name()
+        );
+    }
+
+    let (text, _, has_errors) = encoding.decode(bytes);
+    if has_errors {
+        bail!("it is not valid {}", encoding.name());
+    }
+    Ok(text.into_owned())
 }
 
 /// Reads at most one byte more than the limit.

@@ -2,6 +2,7 @@
 //!
 //! Values are never parsed, so numbers keep their digits.
 
+use std::cell::Cell;
 use std::fmt;
 
 use serde::Deserialize;
@@ -10,7 +11,8 @@ use serde_json::Deserializer;
 use serde_json::value::RawValue;
 
 use super::TableOptions;
-use super::rows::{Mistake, Rows, find_column, push_json_string};
+use super::rows::{Mistake, Rows, column_types, find_column, wrong_cell};
+use super::types::{ColumnType, push_json_string};
 use crate::input::json_error;
 use crate::output::compact;
 
@@ -18,7 +20,7 @@ const NEEDS_KEY: &str = "name the member that holds the key with --key (`key` in
 
 /// Reads any of the three forms.
 pub(super) fn read(text: &str, options: &TableOptions, rows: &mut Rows) -> Result<(), Mistake> {
-    let reader = Reader { text, options };
+    let reader = Reader::new(text, options);
     let values = reader.top_level_values()?;
 
     // A single object is a row only if it has a row's members.
@@ -28,6 +30,8 @@ pub(super) fn read(text: &str, options: &TableOptions, rows: &mut Rows) -> Resul
     {
         let members = reader.members(only)?;
         if members.exported_row().is_none() {
+            rows.warnings
+                .extend(members.other_meaning().map(str::to_owned));
             return reader.add_map(&members, rows);
         }
     }
@@ -40,14 +44,14 @@ pub(super) fn read_lines(
     options: &TableOptions,
     rows: &mut Rows,
 ) -> Result<(), Mistake> {
-    let reader = Reader { text, options };
+    let reader = Reader::new(text, options);
     reader.add_rows(&reader.top_level_values()?, rows)
 }
 
 /// Reads one object of keys and values.
 pub(super) fn read_object(text: &str, rows: &mut Rows) -> Result<(), Mistake> {
     let options = &TableOptions::default();
-    let reader = Reader { text, options };
+    let reader = Reader::new(text, options);
     for object in reader.top_level_values()? {
         reader.add_map(&reader.members(object)?, rows)?;
     }
@@ -57,12 +61,24 @@ pub(super) fn read_object(text: &str, rows: &mut Rows) -> Result<(), Mistake> {
 struct Reader<'t> {
     text: &'t str,
     options: &'t TableOptions,
+    has_rows: Cell<bool>,
 }
 
 impl<'t> Reader<'t> {
+    fn new(text: &'t str, options: &'t TableOptions) -> Self {
+        Self {
+            text,
+            options,
+            has_rows: Cell::new(false),
+        }
+    }
+
     fn top_level_values(&self) -> Result<Vec<&'t RawValue>, Mistake> {
         if self.options.delimiter.is_some() {
             return Err(Mistake::in_file("it is JSON, which has no delimiter"));
+        }
+        if self.options.columns.is_some() {
+            return Err(Mistake::in_file("it is JSON, which names its own columns"));
         }
 
         let mut values = Vec::new();
@@ -83,14 +99,18 @@ impl<'t> Reader<'t> {
     fn add_map(&self, members: &Members<'t>, rows: &mut Rows) -> Result<(), Mistake> {
         for (key, &value) in members.names.iter().zip(&members.values) {
             let offset = self.offset(value);
-            let selected = match &self.options.value {
-                Some(name) => {
-                    let columns = self.members(value)?;
-                    columns.values[self.column(value, &columns, name)?]
-                }
-                None => value,
+            if self.options.value.is_none() && self.options.types.is_empty() {
+                rows.add(offset, key, &normalized(value))?;
+                continue;
+            }
+
+            let columns = self.members(value)?;
+            let types = self.types(value, &columns, None)?;
+            let json = match &self.options.value {
+                Some(name) => self.cell(&columns, &types, self.column(value, &columns, name)?)?,
+                None => self.object(&columns, &types, self.sorted_order(value, &columns)?)?,
             };
-            rows.add(offset, key, &normalized(selected))?;
+            rows.add(offset, key, &json)?;
         }
         Ok(())
     }
@@ -124,12 +144,71 @@ impl<'t> Reader<'t> {
             value_index = Some(self.column(row, &members, name)?);
         }
 
-        let order = self.sorted_order(row, &members)?;
+        let types = self.types(row, &members, Some(key_index))?;
+        rows.key_type = types[key_index];
+        if rows.key.is_none() && self.options.key.is_some() {
+            rows.key = Some(members.names[key_index].clone());
+        }
+
+        let mut order = self.sorted_order(row, &members)?;
+        order.retain(|index| *index != key_index);
         let value = match value_index {
-            Some(index) => normalized(members.values[index]),
-            None => members.object_without(key_index, &order),
+            Some(index) => self.cell(&members, &types, index)?,
+            None => self.object(&members, &types, order)?,
         };
         rows.add(offset, &self.key(members.values[key_index])?, &value)
+    }
+
+    /// Returns the type of each member. Only the first row must have all typed ones, so that a
+    /// mistyped name is noticed.
+    fn types(
+        &self,
+        row: &RawValue,
+        members: &Members<'_>,
+        key: Option<usize>,
+    ) -> Result<Vec<Option<ColumnType>>, Mistake> {
+        let mut types = self.options.types.clone();
+        if self.has_rows.replace(true) {
+            types.retain(|name, _| find_column(&members.names, name).is_some());
+        }
+        column_types(&members.names, key, &types)
+            .map_err(|cause| Mistake::at(self.offset(row), cause).quoting(&members.listed()))
+    }
+
+    fn cell(
+        &self,
+        members: &Members<'_>,
+        types: &[Option<ColumnType>],
+        index: usize,
+    ) -> Result<String, Mistake> {
+        let value = members.values[index];
+        let Some(column_type) = types[index] else {
+            return Ok(normalized(value));
+        };
+        column_type.convert(value).map_err(|expected| {
+            let cell = value.get().trim_matches('"');
+            wrong_cell(self.offset(value), &members.names[index], cell, expected)
+        })
+    }
+
+    /// Writes the members at these indexes as an object.
+    fn object(
+        &self,
+        members: &Members<'_>,
+        types: &[Option<ColumnType>],
+        indexes: Vec<usize>,
+    ) -> Result<String, Mistake> {
+        let mut object = String::from("{");
+        for index in indexes {
+            if object.len() > 1 {
+                object.push(',');
+            }
+            push_json_string(&mut object, &members.names[index]);
+            object.push(':');
+            object.push_str(&self.cell(members, types, index)?);
+        }
+        object.push('}');
+        Ok(object)
     }
 
     /// Returns the indexes of the members, sorted by name.
@@ -229,21 +308,29 @@ impl Members<'_> {
         }
     }
 
-    fn object_without(&self, key_index: usize, order: &[usize]) -> String {
-        let mut object = String::from("{");
-        for &index in order {
-            if index == key_index {
-                continue;
-            }
-            if object.len() > 1 {
-                object.push(',');
-            }
-            push_json_string(&mut object, &self.names[index]);
-            object.push(':');
-            object.push_str(&normalized(self.values[index]));
+    /// Recognizes the exports that are one object, but not a map from keys to values.
+    fn other_meaning(&self) -> Option<&'static str> {
+        let mut starts = self.values.iter().map(|value| {
+            let text = value.get();
+            compact(&text[..text.floor_char_boundary(32)])
+        });
+        let starts = Vec::from_iter(starts.by_ref().take(100));
+
+        if starts.iter().all(|start| start.starts_with("{\"0\":")) {
+            return Some(
+                "each member was read as a row, but they look like columns; with pandas, export \
+                 with `orient=\"records\"`",
+            );
         }
-        object.push('}');
-        object
+        let lists = starts
+            .iter()
+            .filter(|start| start.starts_with("[{"))
+            .count();
+        let containers = starts.iter().filter(|start| start.starts_with(['[', '{']));
+        (lists == 1 && containers.count() < starts.len()).then_some(
+            "each member was read as a row, but one of them looks like the list of rows; keep \
+             only that list, and name its key with --key",
+        )
     }
 
     fn listed(&self) -> String {

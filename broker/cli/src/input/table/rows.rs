@@ -2,6 +2,7 @@
 
 use anyhow::anyhow;
 
+use super::types::{ColumnType, ColumnTypes, address_range, plain_decimal, push_json_string};
 use crate::output;
 
 /// The broker's limits.
@@ -72,12 +73,27 @@ pub(super) struct Row {
     pub(super) line: String,
     /// Where the row begins in the file.
     offset: usize,
+    /// Where the value begins in `line`.
+    value_start: usize,
+}
+
+impl Row {
+    /// The value as compact JSON.
+    pub(super) fn value(&self) -> &str {
+        &self.line[self.value_start..self.line.len() - "}\n".len()]
+    }
 }
 
 /// Rows in the order of their file.
 #[derive(Default)]
 pub(super) struct Rows {
     pub(super) is_secret: bool,
+    /// The name of the key's column, and its type.
+    pub(super) key: Option<String>,
+    pub(super) key_type: Option<ColumnType>,
+    /// What was ignored, and what may be a mistake.
+    pub(super) notes: Vec<String>,
+    pub(super) warnings: Vec<String>,
     rows: Vec<Row>,
     bytes: usize,
 }
@@ -92,10 +108,22 @@ impl Rows {
 
     /// Adds the row that begins at `offset`. `value` is compact JSON.
     pub(super) fn add(&mut self, offset: usize, key: &str, value: &str) -> Result<(), Mistake> {
+        let normalized = match self.key_type {
+            Some(ColumnType::Number) => Some(plain_decimal(key.trim())),
+            Some(ColumnType::Cidr) => Some(address_range(key.trim())),
+            _ => None,
+        };
+        let normalized = normalized.transpose().map_err(|expected| {
+            let mistake = Mistake::at(offset, format!("the key must be {expected}"));
+            mistake.quoting(&format!("the key is {key:?}"))
+        })?;
+        let key = normalized.as_deref().unwrap_or(key);
+
         let mut line = String::with_capacity(key.len() + value.len() + 20);
         line.push_str("{\"key\":");
         push_json_string(&mut line, key);
         line.push_str(",\"value\":");
+        let value_start = line.len();
         line.push_str(value);
         line.push_str("}\n");
         self.bytes += line.len();
@@ -104,7 +132,12 @@ impl Rows {
             return Err(Mistake::at(offset, cause));
         }
         let key = key.to_owned();
-        self.rows.push(Row { key, line, offset });
+        self.rows.push(Row {
+            key,
+            line,
+            offset,
+            value_start,
+        });
         Ok(())
     }
 
@@ -132,14 +165,24 @@ impl Rows {
         }
     }
 
-    /// Sorts the rows by key. `text` is the file that their offsets refer to.
-    pub(super) fn into_sorted(mut self, text: &str) -> Result<Vec<Row>, Mistake> {
+    /// Removes the rows, sorted by key. `text` is the file that their offsets refer to.
+    pub(super) fn take_sorted(&mut self, text: &str) -> Result<Vec<Row>, Mistake> {
         if self.rows.is_empty() {
             return Err(Mistake::in_file("it has no rows"));
         }
 
         // The sort is stable, so the first of two equal keys is the earlier one in the file.
         self.rows.sort_by(|left, right| left.key.cmp(&right.key));
+
+        // A join often repeats a row.
+        let row_count = self.rows.len();
+        self.rows
+            .dedup_by(|later, earlier| later.line == earlier.line);
+        if self.rows.len() < row_count {
+            let repeats = output::count((row_count - self.rows.len()) as u64, "row");
+            let note = format!("ignored {repeats} with the key and the value of an earlier one");
+            self.notes.push(note);
+        }
 
         let mut rest = self.rows.as_slice();
         while let [first, second, ..] = rest {
@@ -148,32 +191,15 @@ impl Rows {
                     "a key occurs twice".to_owned()
                 } else {
                     let line = line_at(text, first.offset);
-                    format!("duplicate key: line {line} has the same key")
+                    format!("duplicate key: line {line} has the same key, and another value")
                 };
                 let excerpt = format!("the key is {:?}", first.key);
                 return Err(Mistake::at(second.offset, cause).quoting(&excerpt));
             }
             rest = &rest[1..];
         }
-        Ok(self.rows)
+        Ok(std::mem::take(&mut self.rows))
     }
-}
-
-/// Appends `text` as a JSON string.
-pub(super) fn push_json_string(json: &mut String, text: &str) {
-    // This crate is not optimized, so a plain loop is many times faster than an iterator or serde.
-    let mut rest = text.as_bytes();
-    while let [byte, tail @ ..] = rest {
-        if matches!(*byte, 0..0x20 | b'"' | b'\\') {
-            json.push_str(&serde_json::to_string(text).expect("every string is JSON"));
-            return;
-        }
-        rest = tail;
-    }
-
-    json.push('"');
-    json.push_str(text);
-    json.push('"');
 }
 
 /// Finds the column that an option names. Its case and the spaces around it count only if they tell
@@ -190,4 +216,38 @@ pub(super) fn find_column<N: AsRef<str>>(names: &[N], wanted: &str) -> Option<us
         (Some(only), None) => Some(only),
         _ => None,
     }
+}
+
+/// Returns the type of each of these columns, if it has one. `key` is the index of the key's.
+///
+/// # Errors
+/// A type is for no column, or does not suit its column.
+pub(super) fn column_types<N: AsRef<str>>(
+    names: &[N],
+    key: Option<usize>,
+    types: &ColumnTypes,
+) -> Result<Vec<Option<ColumnType>>, String> {
+    let mut by_index = vec![None; names.len()];
+    for (name, column_type) in types {
+        let Some(index) = find_column(names, name) else {
+            return Err(format!(
+                "there is no column {name:?}, for which a type is given"
+            ));
+        };
+        match (column_type, Some(index) == key) {
+            (ColumnType::Cidr, false) => return Err("only the key can be `cidr`".to_owned()),
+            (ColumnType::Boolean, true) => return Err("a key cannot be `boolean`".to_owned()),
+            _ => by_index[index] = Some(*column_type),
+        }
+    }
+    Ok(by_index)
+}
+
+/// The mistake of a cell that does not have its column's type.
+pub(super) fn wrong_cell(offset: usize, column: &str, cell: &str, expected: &str) -> Mistake {
+    let mistake = Mistake::at(
+        offset,
+        format!("a cell of a typed column must be {expected}"),
+    );
+    mistake.quoting(&format!("{column} is {cell:?}"))
 }

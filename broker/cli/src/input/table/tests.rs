@@ -219,3 +219,196 @@ fn rows_are_compared_by_key() {
     assert_eq!(new.compare(&downloaded), expected);
     assert_eq!(old.compare(&new).added, 3);
 }
+
+fn typed(types: &[(&str, &str)]) -> TableOptions {
+    let types = types.iter();
+    TableOptions {
+        types: types
+            .map(|(name, word)| ((*name).to_owned(), word.parse().unwrap()))
+            .collect(),
+        ..TableOptions::default()
+    }
+}
+
+/// The rows of a table, as `key=value`.
+fn rows(text: &str, options: &TableOptions) -> Vec<String> {
+    let table = read(text, options).unwrap();
+    Vec::from_iter(
+        table
+            .rows
+            .iter()
+            .map(|row| format!("{}={}", row.key, row.value())),
+    )
+}
+
+#[test]
+fn typed_columns_and_keys_are_converted() {
+    let options = typed(&[("id", "number"), ("Limit", "number"), ("vip", "boolean")]);
+    let expected = [
+        r#"100000={"limit":null,"vip":null}"#,
+        r#"2.5={"limit":-0.5,"vip":false}"#,
+        r#"7={"limit":100,"vip":true}"#,
+    ];
+    let csv = "id,limit,vip\n7.0,100.00,t\n2.50,-.5,False\n1e+05,,\\N\n";
+    assert_eq!(rows(csv, &options), expected);
+
+    let json = r#"[{"id": 7.0, "limit": "100", "vip": 1}, {"id": "2.50", "limit": -5e-1, "vip": "no"},
+        {"id": 1e5, "limit": "", "vip": null}]"#;
+    let options = TableOptions {
+        key: Some("id".to_owned()),
+        ..options
+    };
+    assert_eq!(rows(json, &options), expected);
+}
+
+#[test]
+fn a_cell_that_does_not_fit_its_type_is_refused() {
+    for (column, word, text, expected) in [
+        (
+            "a",
+            "number",
+            "id,a\n1,\"2,000\"\n",
+            "line 2: a cell of a typed column must be a number",
+        ),
+        ("a", "boolean", "id,a\n1,maybe\n", "must be true, false"),
+        (
+            "id",
+            "number",
+            "id,a\n7,x\n7.0,y\n",
+            "line 3: duplicate key",
+        ),
+        (
+            "id",
+            "number",
+            "id,a\n4.00012341234124E+018,x\n",
+            "a spreadsheet has rounded it",
+        ),
+        (
+            "id",
+            "cidr",
+            "id,a\n10.1.2.3/16,x\n",
+            "begins with its first address",
+        ),
+        ("b", "text", "id,a\n1,x\n", "there is no column \"b\""),
+        ("a", "cidr", "id,a\n1,x\n", "only the key"),
+    ] {
+        let error = format!("{:#}", read(text, &typed(&[(column, word)])).unwrap_err());
+        assert!(error.contains(expected), "{expected}: {error}");
+    }
+}
+
+#[test]
+fn ranges_of_addresses_become_starts_with_gaps() {
+    let options = TableOptions {
+        value: Some("name".to_owned()),
+        ..typed(&[("net", "cidr")])
+    };
+    let csv = "net,name\n0.0.1.0/24,outer\n0.0.1.16/28,inner\n0.0.2.0,one\n::/0,six\n";
+    let expected = [
+        r#"256="outer""#,
+        r#"272="inner""#,
+        r#"288="outer""#,
+        r#"4294967296="six""#,
+        r#"512="one""#,
+        "513=null",
+    ];
+    assert_eq!(rows(csv, &options), expected);
+}
+
+#[test]
+fn default_exports_give_the_same_table() {
+    let clean = lines("id,name\nc1,Müller\nc2,Smith\n", &options(None));
+    let headless = TableOptions {
+        columns: Some(vec!["id".to_owned(), "name".to_owned()]),
+        ..TableOptions::default()
+    };
+    let code_page = TableOptions {
+        encoding: encoding("windows-1252").ok(),
+        ..TableOptions::default()
+    };
+
+    assert_eq!(
+        lines(",id,name\n0,c1,Müller\n1,c2,Smith\n", &options(None)),
+        clean
+    );
+    assert_eq!(
+        lines(",id,name\n4,c1,Müller\n9,c2,Smith\n", &options(Some("id"))),
+        clean
+    );
+    assert_eq!(
+        lines(",name\nc1,Müller\nc2,Smith\n", &options(Some(""))),
+        clean
+    );
+    assert_eq!(
+        lines("id,name\nc1,Müller\nc2,Smith\nc1,Müller\n", &options(None)),
+        clean
+    );
+    assert_eq!(lines("c1,Müller\nc2,Smith\n", &headless), clean);
+    assert_eq!(lines("c1|Müller\nc2|Smith\n", &headless), clean);
+    assert_eq!(
+        lines(b"id,name\r\nc1,M\xfcller\r\nc2,Smith\r\n", &code_page),
+        clean
+    );
+
+    assert!(error(",name\nc1,Müller\n", None).contains("--key ''"));
+    assert!(error("c1,Müller\n", Some("id")).contains("--columns"));
+    assert!(error("67e55044-10b1-426f-9247-bb680e5fe0c8,a\n", None).contains("--columns"));
+    assert!(error(b"id,name\nc1,M\xfcller\n", None).contains("--encoding windows-1252"));
+    assert!(read("id,name\nc1,Müller\n", &code_page).is_err());
+}
+
+#[test]
+fn a_table_that_may_mean_something_else_has_a_warning() {
+    for (text, expected) in [
+        (
+            "from,t\n0,a\n500,b\n\"2,000\",c\n\"10,000\",d\n",
+            "\"10,000\" is not a plain number",
+        ),
+        (
+            "from,t\n0,a\n5,b\n20,c\n100,d\ndefault,e\n",
+            "\"default\" is not a plain number",
+        ),
+        ("id,t\n7.0,a\n8.0,b\n", "no number finds the key \"7.0\""),
+        ("net,t\n10.1.0.0/16,a\n", "--type net=cidr"),
+        (
+            "id,limit,vip\na,100,t\nb,,f\n",
+            "limit (such as \"100\"), vip (such as \"t\")",
+        ),
+        ("c1,eu\nc2,us\n", "--columns"),
+        (r#"{"id": {"0": "a"}, "region": {"0": "eu"}}"#, "orient"),
+        (
+            r#"{"results": [{"id": 1}], "count": 1}"#,
+            "the list of rows",
+        ),
+    ] {
+        let warnings = read(text, &options(None)).unwrap().warnings.join("\n");
+        assert!(warnings.contains(expected), "{expected}: {warnings}");
+    }
+
+    for text in [
+        "id,zip\n007,01234\n8,75001\n",
+        "day,name\n2027-01-01,a\n2027-12-25,b\n",
+        "prefix,name\n+49,de\n+33,fr\n",
+        "from,tier\n-2.5,a\n0,b\n10,c\n",
+        "ip,name\n10.0.0.1,a\n",
+    ] {
+        assert_eq!(
+            read(text, &options(None)).unwrap().warnings,
+            [""; 0],
+            "{text}"
+        );
+    }
+    let as_text = typed(&[("id", "text"), ("n", "text")]);
+    assert_eq!(read("id,n\n7.0,1\n", &as_text).unwrap().warnings, [""; 0]);
+}
+
+#[test]
+fn the_rows_of_a_test_follow_the_types_of_their_table() {
+    let options = typed(&[("id", "number"), ("limit", "number")]);
+    let table = read("id,limit,zip\n1,5,123\n", &options).unwrap();
+    let given = json!({"7.0": {"limit": "100", "zip": 456}});
+    let stand_in = table.stand_in(&options, given.as_object().unwrap().clone());
+
+    let expected = "{\"key\":\"7\",\"value\":{\"limit\":100,\"zip\":\"456\"}}\n";
+    assert_eq!(stand_in.unwrap().to_lines(), expected.as_bytes());
+}

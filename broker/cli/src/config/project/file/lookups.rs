@@ -12,13 +12,13 @@ use crate::client::jq_version;
 use crate::config::project::pins::{self, EXTERNAL, LOOKUPS};
 use crate::config::project::yaml::{Entry, Invalid, Node, Position};
 use crate::input::stages;
-use crate::input::table::{Table, TableOptions};
+use crate::input::table::{self, ColumnTypes, Table, TableOptions};
 
 /// The value of a secret, or the only row of a table, that no test gives.
 const STAND_IN: &str = "stand-in";
 
-const FORMS: &str = "a lookup has `file` (with `key`, `value` and `delimiter`), or `rows`, or \
-                     `version` and `secrets`";
+const FORMS: &str = "a lookup has `file` (with `key`, `value`, `types`, `columns`, `delimiter` and \
+                     `encoding`), or `rows`, or `version` and `secrets`";
 const TEST_FORMS: &str = "a lookup of a test has either `rows` or `secrets`";
 
 /// Lookups by name.
@@ -32,6 +32,8 @@ pub(in crate::config::project) struct Definition {
     pub(in crate::config::project) table: Option<Arc<Table>>,
     pub(in crate::config::project) is_secret: bool,
     secrets: NamedSecrets,
+    /// How its file was read.
+    options: TableOptions,
     pub(super) at: Position,
 }
 
@@ -48,6 +50,7 @@ impl Definition {
             table: Some(Arc::new(table)),
             is_secret,
             secrets: NamedSecrets::default(),
+            options: TableOptions::default(),
             at,
         }
     }
@@ -92,10 +95,23 @@ pub(super) fn read(root: &Node, directory: &Directory) -> Result<Definitions, In
 fn definition(entry: &Entry, directory: &Directory) -> Result<Definition, Invalid> {
     let node = &entry.value;
     if let Some(path) = node.get("file") {
-        check_keys(node, &["file", "key", "value", "delimiter"], FORMS)?;
-        let table = Table::read(&directory.inside(path)?, &table_options(node)?);
+        let keys = [
+            "file",
+            "key",
+            "value",
+            "types",
+            "columns",
+            "delimiter",
+            "encoding",
+        ];
+        check_keys(node, &keys, FORMS)?;
+        let options = table_options(node)?;
+        let table = Table::read(&directory.inside(path)?, &options);
         let table = table.map_err(|error| path.error(format!("{error:#}")))?;
-        return Ok(Definition::new(table, false, entry.at));
+        return Ok(Definition {
+            options,
+            ..Definition::new(table, false, entry.at)
+        });
     }
     if let Some(rows) = node.get("rows") {
         check_keys(node, &["rows"], FORMS)?;
@@ -111,6 +127,7 @@ fn definition(entry: &Entry, directory: &Directory) -> Result<Definition, Invali
         table: None,
         is_secret: true,
         secrets: NamedSecrets::parse(secrets, directory)?,
+        options: TableOptions::default(),
         at: entry.at,
     })
 }
@@ -148,6 +165,15 @@ pub(super) fn read_for_test(
                     .error(format!("the file's lookup {key:?} needs `{expected}`")));
             }
             Some(own) if is_secret => own.with_dummies(rows)?,
+            Some(Definition {
+                table: Some(table),
+                options,
+                ..
+            }) => {
+                let table = table.stand_in(options, rows);
+                let table = table.map_err(|error| at.error(format!("{error:#}")))?;
+                Definition::new(table, false, *at)
+            }
             _ => Definition::of_rows(rows, is_secret, *at)?,
         };
         definitions.insert(
@@ -180,7 +206,37 @@ fn table_options(node: &Node) -> Result<TableOptions, Invalid> {
         key: column("key")?,
         value: column("value")?,
         delimiter: node.get("delimiter").map(delimiter).transpose()?,
+        columns: node.get("columns").map(column_names).transpose()?,
+        encoding: node.get("encoding").map(encoding).transpose()?,
+        types: column_types(node)?,
     })
+}
+
+fn column_names(node: &Node) -> Result<Vec<String>, Invalid> {
+    let mut names = Vec::new();
+    for name in node.items("`columns`")? {
+        names.push(name.text("the name of a column")?.to_owned());
+    }
+    if names.is_empty() {
+        return Err(node.error("`columns` needs at least one name"));
+    }
+    Ok(names)
+}
+
+fn encoding(node: &Node) -> Result<&'static encoding_rs::Encoding, Invalid> {
+    table::encoding(node.text("`encoding`")?).map_err(|why| node.error(why))
+}
+
+fn column_types(lookup: &Node) -> Result<ColumnTypes, Invalid> {
+    let mut types = ColumnTypes::new();
+    for Entry { key, value, .. } in lookup.entries_of("types", "`types`")? {
+        let column_type = value.text("a type")?.parse();
+        types.insert(
+            key.clone(),
+            column_type.map_err(|why: &str| value.error(why))?,
+        );
+    }
+    Ok(types)
 }
 
 fn delimiter(node: &Node) -> Result<char, Invalid> {

@@ -11,13 +11,14 @@ use crate::client::Client;
 use crate::client::lookups::{self, Lookup};
 use crate::config::key::{Key, in_account};
 use crate::config::project::in_force::Pinned;
-use crate::config::project::item::{Action, Exit, Item, SHRUNK};
+use crate::config::project::item::{Action, Exit, Item, RESHAPED, SHRUNK};
 use crate::config::project::pins::{self, EXTERNAL, LOOKUPS};
-use crate::config::project::table_change::TableChange;
+use crate::config::project::table_change::{NewTable, TableChange};
 use crate::config::project::unit::Unit;
 use crate::config::project::verdict::Warning;
 use crate::failure;
 use crate::input::table::Table;
+use crate::output::count;
 
 const LINK_NOTE: &str = "a change cannot hold a link: it gets the new lookup after the promotion, \
                          and keeps it in a rollback";
@@ -64,6 +65,24 @@ fn moves(items: &[Item]) -> BTreeMap<Key, Move> {
 
 fn lookup_key(user: &Key, name: &str) -> Key {
     Key::new(user.account.as_deref(), LOOKUPS, name)
+}
+
+/// Whether a stage of an item may read what a table has lost. An expression that names none of the
+/// remaining columns passes whole rows on.
+fn may_depend_on(item: &Item, change: &TableChange) -> bool {
+    let body = item.result.body(&item.key.kind);
+    let mut stages = pins::stages(&body).into_iter();
+    stages.any(|stage| match stage["config"]["expression"].as_str() {
+        _ if stage[LOOKUPS].is_null() => false,
+        Some(expression) => {
+            let names_loss = change
+                .losses
+                .iter()
+                .any(|loss| expression.contains(&loss.word));
+            names_loss || !change.columns.iter().any(|name| expression.contains(name))
+        }
+        None => true,
+    })
 }
 
 /// Returns pairs of topics that must change together, because their stages share a new table.
@@ -113,11 +132,38 @@ impl Planner<'_> {
             .is_some_and(|stored| stored.is_secret)
     }
 
-    /// Counts the rows that differ in each replaced table, and objects if half of them vanish.
+    /// Describes the tables of the file that a write begins to pin.
+    pub(super) fn new_tables(&self, items: &[Item]) -> Vec<NewTable> {
+        let mut pinned = BTreeSet::new();
+        for item in items {
+            let current = item.current.as_ref();
+            let before = current.map(|stored| pins::of_fields(&stored.fields));
+            pinned.extend(&pins::of_fields(&item.result) - &before.unwrap_or_default());
+        }
+
+        let mut tables = Vec::new();
+        for (name, defined) in &self.project.lookups {
+            if let Some(table) = &defined.table
+                && !defined.is_secret
+                && pinned.contains(&(name.as_str(), defined.version.as_str()))
+            {
+                tables.push(NewTable {
+                    lookup: name.clone(),
+                    shape: table.shape(),
+                    warnings: table.warnings.clone(),
+                });
+            }
+        }
+        tables
+    }
+
+    /// Compares each replaced table with its successor. Objects if half of its rows vanish, or if
+    /// another shape changes the outcome of events.
     pub(super) async fn compare_tables(
         &self,
         client: &mut Client,
         items: &mut [Item],
+        units: &[Unit],
     ) -> Result<Vec<TableChange>> {
         let mut changes = Vec::new();
         for (lookup, moved) in moves(items) {
@@ -141,29 +187,73 @@ impl Planner<'_> {
                 .all(|index| items[*index].merge.version_state.is_none());
             let shrinkage = changes[first_new..].iter().find_map(TableChange::shrinkage);
             if is_new && let Some(detail) = shrinkage {
-                self.object_to_shrinkage(items, &moved, &detail);
+                self.object(items, &moved, SHRUNK, &detail, "is complete");
+            }
+
+            if is_new {
+                for change in &changes[first_new..] {
+                    self.judge_reshaping(items, units, &moved, change);
+                }
             }
         }
         Ok(changes)
     }
 
-    fn object_to_shrinkage(&self, items: &mut [Item], moved: &Move, detail: &str) {
+    /// Outcomes change with new rows too, so it objects only if a stage depends on what is lost.
+    fn judge_reshaping(
+        &self,
+        items: &mut [Item],
+        units: &[Unit],
+        moved: &Move,
+        change: &TableChange,
+    ) {
+        let Some(detail) = change.reshaping() else {
+            return;
+        };
+        let ids = Vec::from_iter(moved.items.iter().map(|index| items[*index].key.id()));
+        let verdicts = units.iter().flat_map(|unit| &unit.verdicts);
+        let verdicts =
+            verdicts.filter(|verdict| ids.iter().any(|id| verdict.resources.contains(id)));
+        let changed: u64 = verdicts.map(|verdict| verdict.impact.changed).sum();
+
+        let mut users = moved.items.iter().map(|index| &items[*index]);
+        if changed > 0 && users.any(|item| may_depend_on(item, change)) {
+            let detail = format!(
+                "{detail}, and the outcome of {} changes",
+                count(changed, "event")
+            );
+            self.object(items, moved, RESHAPED, &detail, "was exported as before");
+        } else if let Some(index) = moved.items.first() {
+            let code = RESHAPED.to_owned();
+            items[*index].warnings.push(Warning { code, detail });
+        }
+    }
+
+    /// `expected` completes the advice "check that the table".
+    fn object(
+        &self,
+        items: &mut [Item],
+        moved: &Move,
+        code: &'static str,
+        detail: &str,
+        expected: &str,
+    ) {
         let is_accepted = moved
             .items
             .iter()
-            .any(|index| self.accepts(&items[*index].key, SHRUNK));
+            .any(|index| self.accepts(&items[*index].key, code));
         let Some(item) = moved.items.first().map(|index| &mut items[*index]) else {
             return;
         };
 
         if is_accepted {
             item.warnings.push(Warning {
-                code: SHRUNK.to_owned(),
-                detail: format!("{SHRUNK}, as accepted: {detail}"),
+                code: code.to_owned(),
+                detail: format!("{code}, as accepted: {detail}"),
             });
         } else {
-            let advice = format!("check that the table is complete, or add `--accept {SHRUNK}`");
-            item.block(Exit::Unsafe, SHRUNK, format!("{detail}: {advice}"));
+            let advice = format!("check that the table {expected}, or add `--accept {code}`");
+            item.block(Exit::Unsafe, code, format!("{detail}: {advice}"));
         }
     }
 
@@ -185,6 +275,8 @@ impl Planner<'_> {
             rows_before: stored_rows(from),
             rows_after: own_rows.or(stored_rows(to)),
             rows: None,
+            losses: Vec::new(),
+            columns: Vec::new(),
         };
 
         if !stored.is_secret
@@ -193,6 +285,9 @@ impl Planner<'_> {
             && let Some(new) = self.table(client, lookup, to).await?
         {
             change.rows = Some(new.compare(&old));
+            let shape = new.shape();
+            change.losses = shape.losses(&old.shape());
+            change.columns = shape.column_names();
         }
         Ok(change)
     }

@@ -199,7 +199,7 @@ impl Planner<'_> {
                 self.apply_guard(item, guard, is_cut_short)?;
             }
         }
-        plan.tables = self.compare_tables(client, items).await?;
+        plan.tables = self.compare_tables(client, items, units).await?;
 
         for item in items.iter_mut().filter(|item| item.blockers.is_empty()) {
             if resumed.is_some() && item.member_of().is_some() {

@@ -7,6 +7,7 @@ use crate::config::listing::TOPICS;
 use crate::config::project::impact::Impact;
 use crate::config::project::item::Item;
 use crate::config::project::outcomes::{COLUMNS, Outcomes};
+use crate::config::project::table_change::TableChange;
 use crate::output::{count, sanitize_text};
 
 /// The text stays within these sizes, in bytes, up to the end of each part. A comment on GitHub
@@ -30,11 +31,14 @@ impl Report<'_> {
             "### Millrace plan for {name} on {server}\n\n**{}**\n\n",
             self.summary()
         );
-        let tables = self
-            .plan
-            .tables
-            .iter()
-            .map(|table| escaped(&table.line()) + "\n\n");
+        let mut lines = Vec::from_iter(self.plan.tables.iter().map(TableChange::line));
+        lines.extend(
+            self.plan
+                .new_tables
+                .iter()
+                .flat_map(|table| table.lines(false)),
+        );
+        let tables = lines.iter().map(|line| escaped(line.trim_start()) + "\n\n");
         add_within(&mut text, tables, TABLES_END, "lookup");
         if let Some(outcomes) = self.plan.outcomes() {
             add_outcomes(&mut text, &outcomes);

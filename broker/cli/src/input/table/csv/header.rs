@@ -15,10 +15,16 @@ const SAMPLE_ROWS: usize = 100;
 
 const ONE_COLUMN: &str = "the first row has only one column. If it is a title or the only column, \
     name the key's column with --key (`key` in a project file). For a delimiter other than a \
-    comma, semicolon or tab, use --delimiter";
+    comma, semicolon or tab, use --delimiter, and for a file without a header, --columns";
 
-const NO_HEADER: &str = "the first row looks like data; add a header with the names of the \
-    columns, or name the key's column with --key (`key` in a project file)";
+const NO_HEADER: &str = "the first row looks like data; if the file has no header, name its \
+    columns with --columns (`columns` in a project file), and otherwise the key's with --key";
+
+pub(super) const UNNAMED_FIRST: &str = "the first column has no name; name the key's column with \
+    --key (`key` in a project file), or take this one with --key ''";
+
+pub(super) const MAY_BE_DATA: &str = "the first row was read as the header, but it resembles the \
+    second; if the file has no header, name its columns with --columns (`columns` in a project file)";
 
 pub(super) struct Header {
     /// Without the spaces around them.
@@ -27,11 +33,29 @@ pub(super) struct Header {
     pub(super) key: usize,
     pub(super) offset: usize,
     pub(super) has_title: bool,
+    /// Whether an option gives the names, because the file has none.
+    is_given: bool,
 }
 
 impl Header {
     pub(super) fn mistake(&self, cause: impl Into<String>) -> Mistake {
         Mistake::at(self.offset, cause).quoting(&format!("the columns are {:?}", self.names))
+    }
+
+    /// Says where the names come from.
+    pub(super) fn place(&self, text: &str) -> String {
+        if self.is_given {
+            return "the list of columns".to_owned();
+        }
+        format!("the header in line {}", line_at(text, self.offset))
+    }
+
+    /// Whether it may be a row like this one: their keys differ only in digits, as `c1` and `c2` do.
+    pub(super) fn is_like(&self, record: &Records<'_>) -> bool {
+        let without_digits = |text: &str| text.replace(|next: char| next.is_ascii_digit(), "");
+        let name = &self.names[self.key];
+        name.contains(|next: char| next.is_ascii_digit())
+            && without_digits(name) == without_digits(record.cell(self.key))
     }
 
     fn named_columns(&self) -> usize {
@@ -53,12 +77,41 @@ pub(super) fn find<'t>(
             return Err(Mistake::at(0, cause));
         }
         (Some(delimiter), _) | (_, Some(delimiter)) => delimiter_byte(delimiter)?,
-        (None, None) => detect_delimiter(text, key)?,
+        (None, None) => match &options.columns {
+            Some(names) => delimiter_for(text, names.len()),
+            None => detect_delimiter(text, key)?,
+        },
     };
 
     let mut records = Records::new(text, start, delimiter);
-    let header = read_header(&mut records, key)?;
+    let header = match &options.columns {
+        Some(names) => given_header(names, key)?,
+        None => read_header(&mut records, key)?,
+    };
     Ok((header, records))
+}
+
+fn given_header(names: &[String], key: Option<&str>) -> Result<Header, Mistake> {
+    let index = key.map_or(Some(0), |key| find_column(names, key));
+    Ok(Header {
+        names: names.to_vec(),
+        key: index.ok_or_else(|| Mistake::in_file("the key is not among the given columns"))?,
+        offset: 0,
+        has_title: false,
+        is_given: true,
+    })
+}
+
+/// Chooses the delimiter that gives the first row so many cells. sqlite3 writes `|` by default.
+fn delimiter_for(text: &str, cell_count: usize) -> u8 {
+    let fits = |delimiter: &u8| {
+        let mut records = Records::new(text, 0, *delimiter);
+        records.advance().is_ok() && records.len() == cell_count
+    };
+    let mut delimiters = DELIMITERS.into_iter().map(|(byte, _)| byte).chain(*b"|");
+    delimiters
+        .find(fits)
+        .unwrap_or_else(|| most_frequent_delimiter(text))
 }
 
 /// Reads Excel's first line `sep=;`. Returns its delimiter, and the offset of the next line.
@@ -152,6 +205,9 @@ fn read_header(records: &mut Records<'_>, key: Option<&str>) -> Result<Header, M
 
     // Without the key's name, nothing tells a title from a header.
     let mut header = current_row(records);
+    if header.names.len() == 2 && header.names[0].is_empty() && header.named_columns() == 1 {
+        return Err(records.mistake(UNNAMED_FIRST));
+    }
     if header.named_columns() < 2 {
         return Err(records.mistake(ONE_COLUMN));
     }
@@ -159,7 +215,8 @@ fn read_header(records: &mut Records<'_>, key: Option<&str>) -> Result<Header, M
     header.key = first_named.expect("two columns have names");
 
     let key_name = &header.names[header.key];
-    if !key_name.contains(char::is_alphabetic) || key_name.contains('@') {
+    let is_data = key_name.contains('@') || uuid::Uuid::parse_str(key_name).is_ok();
+    if is_data || !key_name.contains(char::is_alphabetic) {
         return Err(records.mistake(NO_HEADER));
     }
     Ok(header)
@@ -181,7 +238,10 @@ fn header_with_key(records: &mut Records<'_>, key: &str) -> Result<Header, Mista
         if titles.len() > TITLE_ROWS_MAX || !records.advance()? {
             let widest = titles.iter().rev().max_by_key(|row| row.named_columns());
             let likely_header = widest.expect("a row has just been added");
-            return Err(likely_header.mistake(format!("the header has no column {key:?}")));
+            return Err(likely_header.mistake(format!(
+                "the header has no column {key:?}; if the file has no header, name its columns \
+                 with --columns (`columns` in a project file)"
+            )));
         }
     }
 }
@@ -209,5 +269,6 @@ fn current_row(records: &Records<'_>) -> Header {
         key: 0,
         offset: records.offset,
         has_title: false,
+        is_given: false,
     }
 }
