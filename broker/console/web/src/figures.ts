@@ -75,7 +75,12 @@ export async function topics(
 export function noteTopics(items: Topic[]) {
   const counted = items.filter((topic) => topic.counters)
   note(counted.map((topic) => [`topic:${topic.name} published`, topic.counters!.published]))
+  note(counted.map((topic) => [`topic:${topic.name} arrived`, arrived(topic)]))
 }
+
+/** The events that were published to a topic, or passed to it by other topics. */
+export const arrived = ({ counters }: Topic) =>
+  (counters?.published ?? 0) + (counters?.forwarded ?? 0)
 
 export async function subscriptions(
   signal?: AbortSignal,

@@ -1,8 +1,8 @@
 <script lang="ts">
   import { call, type RawJson } from '../api/client'
-  import { look, noteTopics, SHOWN_MAX } from '../figures'
+  import { arrived, look, noteTopics, SHOWN_MAX } from '../figures'
   import { withObstacles } from '../health'
-  import { language, pace, short, whole } from '../language.svelte'
+  import { duration, language, pace, short, whole } from '../language.svelte'
   import { live, OFTEN } from '../live.svelte'
   import { speed } from '../past.svelte'
   import { open, router } from '../route.svelte'
@@ -48,7 +48,8 @@
   )
   const object = $derived(`topic:${name}`)
   live((signal) => look([object], signal))
-  const rate = $derived(speed(`topic:${name} published`))
+  const rate = $derived(speed(`topic:${name} arrived`))
+  const cut = $derived(shown.data?.counters?.cut_retention)
   let asked = $state<'' | 'publish' | 'delete'>('')
 
   const save = (body: RawJson, before: { version: number }) =>
@@ -104,13 +105,16 @@
         />
         <Figure
           name={text.published}
-          value={topic.counters && short(topic.counters.published)}
+          value={topic.counters && short(arrived(topic))}
           detail={text.sinceCreated}
         />
         <Figure
           name={text.kept}
           value={topic.counters && short(topic.counters.kept)}
-          detail={text.keptWhat}
+          detail={cut
+            ? text.cutShort(duration(cut.seconds), duration(topic.retention_seconds ?? 0))
+            : text.keptWhat}
+          tone={cut ? 'warn' : ''}
         />
         <Figure
           name={text.subscriptions}
@@ -129,7 +133,7 @@
           write={pace}
           height={120}
           lines={[
-            { name: text.rate, object, series: 'published', isSpeed: true, color: 'var(--accent)' },
+            { name: text.rate, object, series: 'arrived', isSpeed: true, color: 'var(--accent)' },
             {
               name: text.unmatched,
               object,

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { remember, subscriptions, topics, type Topic } from '../figures'
+  import { arrived, remember, subscriptions, topics, type Topic } from '../figures'
   import { language, pace, short, whole } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
   import { curve, reach, speed } from '../past.svelte'
@@ -30,11 +30,11 @@
   const subscribers = (topic: Topic) => own.get(topic.name) ?? []
   const parked = (topic: Topic) =>
     subscribers(topic).reduce((sum, one) => sum + (one.counters?.parked ?? 0), 0)
-  const rate = (topic: Topic) => speed(`topic:${topic.name} published`)
+  const rate = (topic: Topic) => speed(`topic:${topic.name} arrived`)
   const keys = {
     name: (topic: Topic) => topic.name,
     rate: (topic: Topic) => rate(topic) ?? 0,
-    published: (topic: Topic) => topic.counters?.published ?? -1,
+    published: (topic: Topic) => (topic.counters ? arrived(topic) : -1),
     kept: (topic: Topic) => topic.counters?.kept ?? -1,
     subscriptions: (topic: Topic) => subscribers(topic).length,
     parked,
@@ -48,7 +48,7 @@
   $effect(() => {
     const objects = page(rows(all.data ?? [])).map((topic) => `topic:${topic.name}`)
     // Without the past, the lines begin now.
-    remember(objects, 'published').catch(() => undefined)
+    remember(objects, 'arrived').catch(() => undefined)
   })
 </script>
 
@@ -94,7 +94,7 @@
                 </td>
                 <td class="mid spark">
                   <Spark
-                    points={curve(`topic:${topic.name} published`, span, 40, true)}
+                    points={curve(`topic:${topic.name} arrived`, span, 40, true)}
                     {span}
                     height={20}
                   />
@@ -109,7 +109,7 @@
                   {feeds.data ? short(parked(topic)) : ''}
                 </td>
                 <td class="right wide muted">
-                  {topic.counters ? short(topic.counters.published) : '–'}
+                  {topic.counters ? short(arrived(topic)) : '–'}
                 </td>
                 <td class="right mid muted">{topic.counters ? short(topic.counters.kept) : '–'}</td>
               </tr>

@@ -12,6 +12,7 @@ export const ACCOUNT_LIMITS = [
   'queues',
   'subscriptions',
   'stored_bytes',
+  'lookup_bytes',
   ...REQUEST_LIMITS,
 ] as const
 

@@ -24,6 +24,7 @@
     before?.webhook?.url ?? before?.email?.to.join(', ') ?? before?.topic ?? before?.queue ?? '',
   )
   let secret = $state('')
+  let getsBuiltIn = $state(before?.built_in_alarms ?? false)
   const trial = new Preview<string>(() => [name, body()])
 
   const isKept = $derived(kind === 'slack' && before?.slack !== undefined)
@@ -35,7 +36,7 @@
     queue: text.queue,
   })
 
-  const body = () => oneOf(KINDS, target())
+  const body = () => ({ ...oneOf(KINDS, target()), built_in_alarms: getsBuiltIn || undefined })
 
   function target(): Schemas['NotifierConfig'] {
     if (kind === 'slack') return { slack: place ? { url: place } : {} }
@@ -95,6 +96,7 @@
       <input bind:value={secret} autocomplete="off" spellcheck="false" placeholder="whsec_…" />
     </Field>
   {/if}
+  <label class="row"><input type="checkbox" bind:checked={getsBuiltIn} />{text.getsBuiltIn}</label>
   {#if trial.problem}<Refusal problem={trial.problem} />{/if}
   {#snippet actions()}
     <span class="row">

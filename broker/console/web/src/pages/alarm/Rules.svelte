@@ -15,6 +15,14 @@
   const query = { limit: SHOWN_MAX }
   const all = live((signal) => call('get', '/v1/alarms', { query, signal }), SELDOM)
   const deed = new Deed()
+  const notifiers = live((signal) => call('get', '/v1/notifiers', { query, signal }), SELDOM)
+
+  /** The notifiers that an alarm lists, and for an unedited built-in one, those that get all. */
+  function notified(alarm: Alarm) {
+    const general = notifiers.data?.items.filter((one) => one.built_in_alarms && !alarm.version)
+    const names = [...(alarm.notify ?? []), ...(general ?? []).map((one) => one.name)]
+    return [...new Set(names)].join(', ')
+  }
 
   const rule = (one: Alarm) =>
     `${one.metric} ${one.comparison ?? '>'} ${amount(one.metric, one.threshold)}`
@@ -52,8 +60,8 @@
                 <span class="muted small wide">{called(one.metric, one.match)}</span>
               {/if}
             </td>
-            <td class={['mid', { muted: !one.notify?.length }]}>
-              {one.notify?.join(', ') || text.nobody}
+            <td class={['mid', { muted: !notified(one) }]}>
+              {notified(one) || text.nobody}
             </td>
             <td>
               <input

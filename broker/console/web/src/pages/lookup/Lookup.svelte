@@ -1,5 +1,5 @@
 <script lang="ts">
-  // The versions of a lookup, and who pins each. The console never asks for its content.
+  // The versions of a lookup, and who pins each. A table's shape is read only on request.
   import { call, type Schemas } from '../../api/client'
   import { bytes, duration, language, time, whole } from '../../language.svelte'
   import { attention } from '../../live.svelte'
@@ -7,12 +7,14 @@
   import { lookupsText } from '../../text/lookups'
   import { pluginText } from '../../text/plugins'
   import Confirm from '../../ui/Confirm.svelte'
+  import Shape from './Shape.svelte'
 
   let { lookup, isAlone }: { lookup: Schemas['Lookup']; isAlone: boolean } = $props()
 
   const text = $derived(lookupsText())
   const plugins = $derived(pluginText())
   let versionToDelete = $state('')
+  let described = $state('')
 
   function describe({ topic, subscription, link: linkName }: Schemas['LookupUser']) {
     if (linkName) return { title: `${linkName} (${text.link})`, href: link(['links', linkName]) }
@@ -64,6 +66,15 @@
               <code>{version}</code>
               {#if stored.is_pinned}<span class="tag accent">{text.pinned}</span>{/if}
               {#if !stored.is_readable}<span class="tag bad">{text.unreadable}</span>{/if}
+              {#if !lookup.is_secret}
+                <button
+                  class="button small"
+                  aria-expanded={described === version}
+                  onclick={() => (described = described === version ? '' : version)}
+                >
+                  {text.shape}
+                </button>
+              {/if}
             </div>
           </td>
           <td class="right">{whole(stored.rows)}</td>
@@ -91,6 +102,9 @@
             {/if}
           </td>
         </tr>
+        {#if described === version}
+          <tr><td colspan="5"><Shape lookup={lookup.name} {version} /></td></tr>
+        {/if}
       {/each}
     </tbody>
   </table>

@@ -32,7 +32,7 @@
           }))
         : (items as Topic[]).map(({ name }) => ({
             name,
-            value: speed(`topic:${name} published`),
+            value: speed(`topic:${name} arrived`),
             change: undefined,
           }))
     const used = kind === 'queues' ? all.filter((row) => row.value) : all
@@ -44,7 +44,7 @@
   $effect(() => {
     const objects = rows.map((row) => `${kind.slice(0, -1)}:${row.name}`)
     // Without the past, the lines begin now.
-    remember(objects, kind === 'queues' ? 'ready' : 'published').catch(() => undefined)
+    remember(objects, kind === 'queues' ? 'ready' : 'arrived').catch(() => undefined)
   })
 </script>
 
@@ -66,7 +66,7 @@
             <td class="spark">
               <Spark
                 points={curve(
-                  kind === 'queues' ? `queue:${row.name} ready` : `topic:${row.name} published`,
+                  kind === 'queues' ? `queue:${row.name} ready` : `topic:${row.name} arrived`,
                   span,
                   40,
                   kind === 'topics',

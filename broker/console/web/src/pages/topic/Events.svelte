@@ -176,7 +176,9 @@
 
 {#snippet list(items: Kept[])}
   {#if items.length === 0}
-    <div class="panel none muted">{id ? text.noSuchId : text.noEvents}</div>
+    <div class="panel none muted">
+      {id ? text.noSuchId : topic.counters?.forwarded ? text.onlyForwarded : text.noEvents}
+    </div>
   {:else}
     {const hasSubjects = $derived(!chosen && items.some((one) => one.event.subject))}
     <Split isOpen={chosen !== ''} title={text.became(Number(chosen))} onclose={close}>

@@ -38,7 +38,7 @@
           {@render problem(topicTrouble(topic.name))}
         </span>
         <span class="small muted number">
-          {pace(speed(`topic:${topic.name} published`) ?? 0)}{language.text.perSecond}
+          {pace(speed(`topic:${topic.name} arrived`) ?? 0)}{language.text.perSecond}
         </span>
       </a>
       <ul>

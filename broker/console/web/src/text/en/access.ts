@@ -27,6 +27,7 @@ export const access = {
     requests_in_flight: (most: number) => some(most, 'concurrent request'),
     connections: (most: number) => some(most, 'connection'),
     stored_bytes: bytes,
+    lookup_bytes: (most: number) => `${bytes(most)} of lookups`,
   },
   limitsHelp: 'An empty field means no limit. Requests and connections are counted per node.',
   limit: {
@@ -34,6 +35,7 @@ export const access = {
     queues: 'Queues',
     subscriptions: 'Subscriptions',
     stored_bytes: 'Stored bytes',
+    lookup_bytes: 'Bytes of lookups',
     requests_per_second: 'Requests per second',
     bytes_per_second: 'Bytes per second',
     requests_in_flight: 'Concurrent requests',

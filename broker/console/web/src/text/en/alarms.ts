@@ -24,6 +24,7 @@ export const alarms = {
   tells: 'Notifies',
   toldTo: 'Notified',
   nobody: 'none',
+  getsBuiltIn: 'Gets all built-in alarms',
   on: 'Enabled',
   onLabel: (name: string) => `${name} is enabled`,
   series: 'Metric',

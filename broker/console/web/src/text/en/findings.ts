@@ -35,6 +35,10 @@ export const findings: Record<Cause, Words> = {
   replicas_differ: (it) => ({ title: 'Replicas differ', why: it.cause ?? '' }),
   data_damaged: (it) => ({ title: 'Data was damaged', why: it.cause ?? '' }),
   events_dropped_early: (it) => ({ title: 'Events were dropped', why: it.cause ?? '' }),
+  type_stopped: (it) => ({ title: 'A type of events stopped', why: it.cause ?? '' }),
+  field_changed: (it) => ({ title: 'A field has changed', why: it.cause ?? '' }),
+  schema_violated: (it) => ({ title: 'Events violate the schema', why: it.cause ?? '' }),
+  retention_cut_short: (it) => ({ title: 'Retention is cut short', why: it.cause ?? '' }),
   plugins_restart: (it) => ({ title: 'Plugins lack memory', why: it.cause ?? '' }),
   filters_missing: (it) => ({ title: 'Filters would be faster', why: it.cause ?? '' }),
   disk_slow: (it) => ({ title: `The disk of node ${names(it)} is slow`, why: '' }),
@@ -185,7 +189,7 @@ export const findings: Record<Cause, Words> = {
   }),
   leases_end_too_soon: (it) => ({
     title: 'Consumers nack messages, or leases expire',
-    why: `${percent(it.ratio ?? 0)} of recently received messages were redeliveries. Raise the visibility timeout, extend leases, or receive fewer messages at once.`,
+    why: `${percent(it.ratio ?? 0)} of recently received messages were redeliveries. Check the consumers for errors. If they are only slow, raise the visibility timeout.`,
   }),
   poison: (it, isPush) => ({
     title: isPush

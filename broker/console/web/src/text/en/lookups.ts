@@ -9,6 +9,11 @@ export const lookups = {
   secret: 'secret',
   rows: 'Rows',
   age: 'Age',
+  shape: 'Shape',
+  key: (name: string, areNumbers: boolean) =>
+    `${name ? `Key ${name},` : 'Keys'} sorted as ${areNumbers ? 'numbers' : 'text'}`,
+  value: 'value',
+  firstRow: 'First row',
   pinned: 'pinned',
   unreadable: 'unreadable',
   roles: { current: 'in force', trial: 'on trial', kept: 'kept' },

@@ -26,6 +26,7 @@ export const access = {
     requests_in_flight: (most: number) => `${whole(most)} 个并发请求`,
     connections: (most: number) => `${whole(most)} 个连接`,
     stored_bytes: bytes,
+    lookup_bytes: (most: number) => `查找表 ${bytes(most)}`,
   },
   limitsHelp: '留空表示不限。请求和连接由每个节点分别计数。',
   limit: {
@@ -33,6 +34,7 @@ export const access = {
     queues: '队列数',
     subscriptions: '订阅数',
     stored_bytes: '存储字节数',
+    lookup_bytes: '查找表字节数',
     requests_per_second: '每秒请求数',
     bytes_per_second: '每秒字节数',
     requests_in_flight: '并发请求数',

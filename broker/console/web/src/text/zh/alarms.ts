@@ -23,6 +23,7 @@ export const alarms = {
   tells: '通知',
   toldTo: '已通知',
   nobody: '无',
+  getsBuiltIn: '接收所有内置告警',
   on: '启用',
   onLabel: (name: string) => `启用 ${name}`,
   series: '指标',

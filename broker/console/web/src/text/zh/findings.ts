@@ -31,6 +31,10 @@ export const findings: Record<Cause, Words> = {
   replicas_differ: (it) => ({ title: '副本之间不一致', why: it.cause ?? '' }),
   data_damaged: (it) => ({ title: '发现数据损坏', why: it.cause ?? '' }),
   events_dropped_early: (it) => ({ title: '事件被提前删除', why: it.cause ?? '' }),
+  type_stopped: (it) => ({ title: '一种事件不再投递', why: it.cause ?? '' }),
+  field_changed: (it) => ({ title: '字段已变化', why: it.cause ?? '' }),
+  schema_violated: (it) => ({ title: '事件不符合模式', why: it.cause ?? '' }),
+  retention_cut_short: (it) => ({ title: '保留期被缩短', why: it.cause ?? '' }),
   plugins_restart: (it) => ({ title: '插件内存不足', why: it.cause ?? '' }),
   filters_missing: (it) => ({ title: '使用过滤器会更快', why: it.cause ?? '' }),
   disk_slow: (it) => ({ title: `节点 ${names(it)} 的磁盘很慢`, why: '' }),
@@ -163,7 +167,7 @@ export const findings: Record<Cause, Words> = {
   }),
   leases_end_too_soon: (it) => ({
     title: '消息被退回，或租约太短',
-    why: `最近接收的消息中有 ${percent(it.ratio ?? 0)} 是重复投递。请延长租约，或让消费者每次少取一些。`,
+    why: `最近接收的消息中有 ${percent(it.ratio ?? 0)} 是重复投递。请检查消费者是否出错；若只是太慢，请延长租约。`,
   }),
   poison: (it, isPush) => ({
     title: '一条消息一再失败',
