@@ -36,6 +36,7 @@ export default defineConfig({
               name: 'pages',
               test: /pages\/(change|link|plugin|schedule|subscription|topics|queues)/i,
             },
+            { name: 'messages', test: /pages\/(queue|topic)[./]/i },
             { name: 'operations', test: /pages\/(access|alarm|cluster)/i },
           ],
         },
