@@ -340,12 +340,17 @@ subscriptions:
     let behind = erase(&broker, "ann --topic jobs --yes", 3);
     assert_eq!(erased_rows(&behind), ["queue couriers 1 0 1"]);
     assert_eq!(left_rows(&behind), ["topic orders source [3]"]);
+    let repeat = erase(&broker, "ann --topic jobs --yes", 3);
+    assert_eq!(left_rows(&repeat), left_rows(&behind));
 
     broker.cli("schedule create renew --every-seconds 3600 --to topic:orders --type t --attribute subject=ann").ok();
     let report = erase(&broker, "ann --yes", 3);
     let left = report["left"].as_array().unwrap().iter();
     let places = Vec::from_iter(left.map(|item| row(item, "kind name")));
-    assert_eq!(places, ["queue latest", "schedule renew"]);
+    assert_eq!(
+        places,
+        ["queue latest", "schedule renew", "state orders/latest"]
+    );
     assert_eq!(report["held_ids"], json!(["order-3"]));
     assert!(!backtests().contains(ANN));
 
@@ -356,7 +361,46 @@ subscriptions:
         r#"--match {"customer":[350]} --scope data --yes"#,
         3,
     );
-    assert_eq!(left_rows(&report), ["queue open transaction [1]"]);
+    assert_eq!(
+        left_rows(&report),
+        [
+            "data null no_mention []",
+            "queue open transaction [1]",
+            "state orders/latest untraced []"
+        ]
+    );
+}
+
+#[test]
+fn an_erasure_without_a_mention_is_incomplete_where_messages_do_not_name_their_events() {
+    let broker = Broker::start();
+    let file = r#"
+project: shop
+topics: {orders: {}, clicks: {retention_bytes: 0}}
+queues: {digests: {}}
+subscriptions:
+  orders/digests:
+    run: from_events
+    plugins: [{name: window, version: 1.0.0, config: {mode: batch, seconds: 1}}]
+    to: {queue: digests}
+"#;
+    apply(broker.url(), file);
+    publish_orders(&broker.client(), 20);
+    eventually("the end of the window", SOON, || {
+        let messages = broker.client().read("/v1/queues/digests/messages");
+        messages.to_string().contains(ANN)
+    });
+
+    for _ in 0..2 {
+        let left = left_rows(&erase(&broker, "ann --yes", 3));
+        assert!(left.contains(&"state orders/digests untraced []".to_owned()));
+        assert!(left.contains(&"topic clicks unretained []".to_owned()));
+    }
+
+    let report = erase(&broker, &format!("ann --mention {ANN} --yes"), 3);
+    let left = report["left"].as_array().unwrap().iter();
+    let places = Vec::from_iter(left.map(|item| row(item, "kind name reason")));
+    assert_eq!(places, ["queue digests mention"]);
 }
 
 #[test]

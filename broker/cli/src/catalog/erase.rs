@@ -137,9 +137,12 @@ impl EraseArgs {
         allow_broad: bool,
     ) -> Result<Report> {
         let bar = output::progress(0, "events", if dry_run { "searching" } else { "erasing" });
-        let mut report = Report::new(dry_run, self.reference.clone());
-        let mut after = None;
+        let mut report = Report::new(dry_run, !self.mention.is_empty(), self.reference.clone());
+        if self.mentions().is_empty() && self.sequence.is_none() {
+            report.lack_texts();
+        }
 
+        let mut after = None;
         let result = loop {
             let body = self.request(dry_run, allow_broad).with("after", after);
             let mut step = match post_step(client, &body).await {
@@ -169,13 +172,6 @@ impl EraseArgs {
 
     fn finish(&self, client: &Client, out: Output, report: &Report) -> Result<()> {
         report.print(out, &client.hints)?;
-        if self.mentions().is_empty() && self.sequence.is_none() {
-            failure::note(
-                "batched messages, plugin state and lookups were not searched: add --mention with \
-                 a text that identifies the person",
-            );
-        }
-
         if self.consent.dry_run || report.is_complete() {
             return Ok(());
         }

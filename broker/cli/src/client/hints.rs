@@ -25,6 +25,13 @@ impl Hints {
         self.command(command, &[]) + &String::from_iter(words)
     }
 
+    /// Returns the hints for a command that someone else must run.
+    pub(crate) fn without_credentials(&self) -> Self {
+        let is_personal = |flag| ["--profile", "--cert", "--token-file"].contains(&flag);
+        let flags = self.0.iter().filter(|(flag, _)| !is_personal(flag));
+        Self(flags.cloned().collect())
+    }
+
     /// Adds the flags to a command line from the broker.
     pub(crate) fn complete(&self, command: &str) -> String {
         let (head, operands) = command.split_at(command.find(" -- ").unwrap_or(command.len()));

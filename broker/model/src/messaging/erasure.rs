@@ -225,7 +225,7 @@ pub struct Leftover {
 pub enum LeftReason {
     /// It mentions a text but is not selected, so it may hold other people's data too.
     Mention,
-    /// The event is not selected, but a selected message was made from it, and could be again.
+    /// The event is not selected, but is the source of selected messages, and could be again.
     Source,
     /// The filter exceeded its work limit on it.
     Undecided,
@@ -240,7 +240,8 @@ pub enum LeftReason {
     /// The message belongs to an open transaction.
     Transaction,
     /// The place has messages that do not name their event, and got edited copies of a selected
-    /// one before format 7.
+    /// one before format 7. For a state: the plugin's outputs name no event, so only `mentions` with
+    /// a text of the data find them.
     Untraced,
     /// A stateful plugin may have kept more selected events than one erasure can follow by id.
     TooManyHeld,

@@ -65,6 +65,8 @@ struct Items {
 #[derive(Default)]
 pub(super) struct Report {
     is_dry: bool,
+    /// Whether the user has given a text that finds what does not name its event.
+    has_mention: bool,
     reference: Option<String>,
     /// In the order in which the erasure reached the places.
     erased: Vec<Counts>,
@@ -76,9 +78,10 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn new(is_dry: bool, reference: Option<String>) -> Self {
+    pub(super) fn new(is_dry: bool, has_mention: bool, reference: Option<String>) -> Self {
         Self {
             is_dry,
+            has_mention,
             reference,
             ..Self::default()
         }
@@ -99,14 +102,32 @@ impl Report {
         }
 
         for leftover in step.left {
+            if self.has_mention && leftover.cause.needs_mention() {
+                continue;
+            }
             let items = self.left.entry(leftover.cause).or_default();
             items.sequences.extend(leftover.sequence);
             items.keys.extend(leftover.key);
         }
         self.broad_topics.extend(step.broad_topics);
         self.links.extend(step.links);
-        self.unretained_topics.extend(step.unretained_topics);
+        for topic in step.unretained_topics {
+            self.lack_mention("topic", Some(topic.clone()), "unretained");
+            self.unretained_topics.insert(topic);
+        }
         self.held_ids.extend(step.held_ids);
+    }
+
+    /// Notes that nothing was searched for in places that no filter can select in.
+    pub(super) fn lack_texts(&mut self) {
+        self.lack_mention("data", None, "no_mention");
+    }
+
+    fn lack_mention(&mut self, kind: &str, name: Option<String>, reason: &str) {
+        if !self.has_mention {
+            let (kind, reason) = (kind.to_owned(), reason.to_owned());
+            self.left.entry(Cause { kind, name, reason }).or_default();
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -228,11 +249,11 @@ impl Report {
         if !self.is_dry && !self.is_complete() && !self.held_ids.is_empty() {
             let ids = Vec::from_iter(self.held_ids.iter().take(COMMANDS_MAX).cloned()).join(", ");
             lines.push(output::one_line(&format!(
-                "A window refers to its events by id. When you erase again, add --mention for each \
-                 of these (`--output json` has all): {ids}"
+                "A window may refer to its events by id. When you erase again, also add --mention \
+                 for each of these (`--output json` has all): {ids}"
             )));
         }
-        for topic in &self.unretained_topics {
+        for topic in self.unretained_topics.iter().filter(|_| self.has_mention) {
             lines.push(format!(
                 "Topic {topic} retains no events, so only their content finds its messages."
             ));
@@ -287,7 +308,17 @@ fn noun(kind: &str) -> &str {
 }
 
 impl Cause {
+    fn needs_mention(&self) -> bool {
+        self.kind == "state" && self.reason == "untraced"
+    }
+
     fn describe(&self, items: &Items) -> String {
+        if self.reason == "no_mention" {
+            return "batched messages, plugin state and lookups were not searched: add --mention \
+                    with a text that identifies the person"
+                .to_owned();
+        }
+
         let name = self
             .name
             .as_deref()
@@ -317,13 +348,21 @@ impl Cause {
                  it ends: erase again then, or delete it now"
             }
             ("mention", "schedule") => "has the text, and will publish it again",
+            ("untraced", "state") => {
+                "its outputs do not name their events; add --mention with a text from the \
+                 person's data, such as an address"
+            }
+            ("unretained", _) => {
+                "retains no events, so nothing leads to its edited messages; add --mention with a \
+                 text from the person's data, such as an address"
+            }
             ("too_many_held", _) => {
                 "too many events to follow into windows; check their queues yourself"
             }
             ("mention", _) => "has the text but is not selected, and may be about other people too",
             ("source", _) => {
-                "is not selected, but a selected message was made from it, and a redo, resend or \
-                 replay would make it again"
+                "is not selected, but is the source of a selected place: its other copies stay, \
+                 and a redo, resend or replay can make erased messages again"
             }
             ("undecided", _) => "the filter exceeded its work limit, so it is not known to match",
             ("forbidden", _) => {
@@ -366,6 +405,14 @@ impl Cause {
         {
             return Vec::new();
         }
+
+        let is_for_someone_else = ["forbidden", "other_account"].contains(&self.reason.as_str());
+        let anonymous = hints.without_credentials();
+        let hints = if is_for_someone_else {
+            &anonymous
+        } else {
+            hints
+        };
 
         let for_keys = |command| {
             let keys = items.keys.iter();

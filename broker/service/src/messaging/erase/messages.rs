@@ -77,13 +77,9 @@ impl Erasure<'_> {
     /// Returns the topics whose events the request follows into a place.
     fn sources(&self, place: &Place) -> Sources {
         // A topic behind a topic retains nothing: its messages name the events of the first one.
-        let whole = self.messaging.context.full_catalog();
-        let account = self.messaging.context.account();
-        let named = Vec::from_iter(self.request.topics.iter().map(|name| name.full(account)));
-        let upstream = whole.upstream(named.iter());
+        let upstream = self.upstream_topics();
         let is_behind = place.is_behind_topic || place.is_selected;
-        let leads_to_place =
-            |topic: &Topic| is_behind && upstream.contains(&topic.name.full(account));
+        let leads_to_place = |topic: &Topic| is_behind && upstream.contains(&topic.id);
 
         let follows_all = self.request.topics.is_empty();
         let topics = self.catalog.topics.values().map(|route| &route.topic);

@@ -6,7 +6,7 @@ use millrace_model::auth::access::{AccessRequest, Action, Resource};
 use millrace_model::catalog::{Catalog, Queue, Subscription, TopicRoute};
 use millrace_model::log::query::MessageHolder;
 use millrace_model::messaging::erasure::{ErasureRequest, LeftReason, Leftover, PlaceKind};
-use millrace_model::{GroupId, Name, Refusal};
+use millrace_model::{GroupId, Name, Refusal, TopicId};
 
 use super::Erasure;
 use super::position::{QueueStage, Stage};
@@ -70,7 +70,11 @@ impl Place {
         )
     }
 
-    fn of_subscription(kind: PlaceKind, route: &TopicRoute, subscription: &Subscription) -> Self {
+    pub(super) fn of_subscription(
+        kind: PlaceKind,
+        route: &TopicRoute,
+        subscription: &Subscription,
+    ) -> Self {
         Self {
             kind,
             part: Some(subscription.name.to_string()),
@@ -197,6 +201,7 @@ impl Erasure<'_> {
         for route in self.catalog.topics.values() {
             self.add_topic(&mut stages, route);
         }
+        self.add_feeders(&mut stages);
 
         let depths = depths(&self.catalog);
         let reached = self
@@ -248,7 +253,7 @@ impl Erasure<'_> {
     }
 
     /// Adds the caller's rights to a place that is only searched, which needs `action`.
-    fn for_reading(&self, mut place: Place, action: Action) -> Place {
+    pub(super) fn for_reading(&self, mut place: Place, action: Action) -> Place {
         let may_read = self.may(action, &place);
         if may_read {
             place.access = Access::Read(LeftReason::Mention);
@@ -286,6 +291,37 @@ impl Erasure<'_> {
                 stages.insert(Stage::Timers(id), Some(timers));
             }
         }
+    }
+
+    /// Adds the topics that feed a named one. They retain its events, so they still lead to its
+    /// edited messages when an earlier run has erased those that match.
+    fn add_feeders(&self, stages: &mut Stages) {
+        if self.selection.is_by_sequence() {
+            return;
+        }
+
+        let upstream = self.upstream_topics();
+        for route in self.catalog.topics.values() {
+            let topic = &route.topic;
+            let place = self.for_reading(Place::of_topic(route), Action::Peek);
+            if upstream.contains(&topic.id) && place.is_readable() {
+                stages.entry(Stage::Search(topic.id)).or_insert(Some(place));
+            }
+        }
+    }
+
+    /// Returns the topics that the request names, and those of the account that lead to them.
+    pub(super) fn upstream_topics(&self) -> BTreeSet<TopicId> {
+        let whole = self.messaging.context.full_catalog();
+        let account = self.messaging.context.account();
+        let named = Vec::from_iter(self.request.topics.iter().map(|name| name.full(account)));
+        let upstream = whole.upstream(named.iter());
+
+        let topics = self.catalog.topics.values().map(|route| &route.topic);
+        topics
+            .filter(|topic| upstream.contains(&topic.name.full(account)))
+            .map(|topic| topic.id)
+            .collect()
     }
 
     fn queue_place(&self, queue: &Queue) -> Place {

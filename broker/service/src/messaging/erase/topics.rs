@@ -1,11 +1,12 @@
 //! Finds the selected events of a topic, and erases them.
 
 use bytes::Bytes;
+use millrace_model::auth::access::Action;
 use millrace_model::catalog::Topic;
 use millrace_model::log::command::EraseEvents;
 use millrace_model::log::query::{EventsWanted, MessageHolder, RetainedEventRef};
 use millrace_model::messaging::decision::Verdict;
-use millrace_model::messaging::erasure::{EVENTS_MAX, ErasedCounts, LeftReason};
+use millrace_model::messaging::erasure::{EVENTS_MAX, ErasedCounts, LeftReason, PlaceKind};
 use millrace_model::{Decisions, Event, Query, limit};
 
 use super::places::Place;
@@ -45,8 +46,8 @@ impl Erasure<'_> {
             .read_with_erased(&topic, wanted, limit::PAGE_ITEMS_MAX);
         let page = page.await?;
 
-        let has_state = self.has_stateful_subscription(&topic);
-        if topic.settings.config.retention_bytes == 0 {
+        let stateful = self.stateful_subscriptions(&topic);
+        if place.is_selected && topic.settings.config.retention_bytes == 0 {
             self.step.unretained_topics.insert(topic.name.to_string());
         }
 
@@ -64,10 +65,15 @@ impl Erasure<'_> {
             }
 
             match self.selection.examine(event.sequence, text) {
+                Finding::Selected if !place.is_selected => {
+                    let source = place.leftover(LeftReason::Source, Some(event.sequence));
+                    self.step.left.push(source);
+                }
                 Finding::Nothing => {}
+                Finding::Left(LeftReason::Mention) if !place.is_selected => {}
                 Finding::Selected => {
                     selected_or_erased.push(*event);
-                    if has_state {
+                    if !stateful.is_empty() {
                         self.note_held(place, text);
                     }
                 }
@@ -78,7 +84,10 @@ impl Erasure<'_> {
                 }
             }
         }
-        self.note_events(&topic, &selected_or_erased).await?;
+        if place.is_selected && !selected_or_erased.is_empty() {
+            self.note_events(&topic, &selected_or_erased).await?;
+            self.note_untraced_outputs(&stateful);
+        }
 
         let Some(last) = next else {
             self.check_share(&topic).await?;
@@ -88,12 +97,29 @@ impl Erasure<'_> {
         Ok(Progress::Unfinished)
     }
 
-    fn has_stateful_subscription(&self, topic: &Topic) -> bool {
-        let mut subscriptions = self.catalog.topics[&topic.name].asynchronous_subscriptions();
-        subscriptions.any(|subscription| {
+    fn stateful_subscriptions(&self, topic: &Topic) -> Vec<Place> {
+        let route = &self.catalog.topics[&topic.name];
+        let stateful = route.asynchronous_subscriptions().filter(|subscription| {
             let config = &subscription.settings.config;
             config.canary.is_some() || is_stateful(&self.catalog, config.stages())
-        })
+        });
+
+        stateful
+            .map(|subscription| Place::of_subscription(PlaceKind::State, route, subscription))
+            .map(|place| self.for_reading(place, Action::Peek))
+            .collect()
+    }
+
+    /// Reports that only mentions find what these subscriptions have made of the events. Erased
+    /// events count too, so that a repeat says the same.
+    fn note_untraced_outputs(&mut self, stateful: &[Place]) {
+        if self.selection.is_by_sequence() {
+            return;
+        }
+        let leftovers = stateful
+            .iter()
+            .map(|place| place.leftover(LeftReason::Untraced, None));
+        self.step.left.extend(leftovers);
     }
 
     /// Notes the id of an event that a plugin may have kept. Its later outputs have no origin.
