@@ -119,6 +119,47 @@ fn changed_fields_are_reported_until_they_are_back() {
 }
 
 #[test]
+fn a_changed_field_is_a_warning_across_a_restart_and_a_note_after_an_edit() {
+    let mut broker = Broker::start();
+    let client = broker.client();
+    for name in ["q", "alarms"] {
+        queue(&client, name);
+    }
+    let notifier = json!({"queue": "alarms", "built_in_alarms": true});
+    client.create("/v1/notifiers/all", &notifier);
+    topic(&client, "orders");
+    let rule = |expression| json!({"plugin": jq(expression), "to": {"queue": "q"}});
+    subscribe(&client, "orders", "large", &rule("select(.total > 9999)"));
+
+    for form in [order, changed_order, changed_order, changed_order] {
+        for kind in 0..8 {
+            publish_all(&client, "orders", &format!("t{kind}"), (0..110).map(form));
+        }
+    }
+    let notifications = |client: &Client| client.get("/v1/queues/alarms/messages").text();
+    Wait::at_most(TIMEOUT).until("the alarm", || {
+        notifications(&client).contains("fields-changed")
+    });
+
+    broker.kill_and_restart();
+    let client = broker.client();
+    let found = await_findings(&client, "field_changed", 5);
+    assert_eq!(found[0]["severity"], "warn");
+    assert!(!notifications(&client).contains("cleared"));
+
+    let edited = rule("select((.total.amount? // .total) > 9999)");
+    client
+        .put("/v1/topics/orders/subscriptions/large", &edited)
+        .expect(200);
+    Wait::at_most(TIMEOUT).until("the end of the alarm", || {
+        notifications(&client).contains("cleared")
+    });
+    let found = findings(&client, "field_changed");
+    assert!(found.iter().all(|found| found["severity"] == "info"));
+    assert!(!found.is_empty());
+}
+
+#[test]
 fn every_node_reports_violations_and_forwarded_events_also_after_a_restart() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client(1);

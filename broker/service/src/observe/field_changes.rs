@@ -11,7 +11,7 @@ mod rules;
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use millrace_model::catalog::TopicRoute;
@@ -43,8 +43,12 @@ const FIELD_BYTES: usize = 8;
 /// How many consecutive events are read at once.
 const SLICE_EVENTS: u64 = 100;
 
-/// The first events of a topic's profile are spread over the last day, to learn what was usual.
-const LEARNING_EVENTS: u64 = 1_000;
+/// The first events of a topic's profile. Half of them are the oldest of the last day, to learn what
+/// was usual for many types. The others are spread over the rest, to find when that ended.
+const LEARNING_EVENTS: u64 = 3_000;
+
+/// After this many rounds, a topic that cannot be read no longer delays the alarm.
+const FIRST_ROUNDS_MAX: u64 = 30;
 
 /// How many of its newest events a topic gives to each later round.
 const NEWEST_EVENTS: u64 = 200;
@@ -54,21 +58,39 @@ const PAIRS_MAX: usize = 200_000;
 
 /// The changes that this node reports, by topic.
 #[derive(Default)]
-pub(in crate::observe) struct FieldChanges(Mutex<BTreeMap<TopicId, Arc<[Change]>>>);
+pub(in crate::observe) struct FieldChanges {
+    by_topic: Mutex<BTreeMap<TopicId, Arc<[Change]>>>,
+    /// When the node had first sampled all topics. Until then, no change means nothing.
+    known_since: OnceLock<Timestamp>,
+}
 
 impl FieldChanges {
     /// The changes of a topic, the oldest first.
     pub(in crate::observe) fn of(&self, topic: TopicId) -> Arc<[Change]> {
-        self.0.lock().get(&topic).cloned().unwrap_or_default()
+        self.by_topic
+            .lock()
+            .get(&topic)
+            .cloned()
+            .unwrap_or_default()
     }
 
-    /// The number of changes of each topic that has any.
+    /// The number of changes that no edit has answered, for each topic that has any change.
     pub(in crate::observe) fn counts(&self) -> BTreeMap<TopicId, u64> {
-        let by_topic = self.0.lock();
-        let counts = by_topic.iter();
-        counts
-            .map(|(topic, changes)| (*topic, changes.len() as u64))
+        let count = |changes: &[Change]| {
+            let open = changes.iter().filter(|change| !change.is_answered());
+            open.count() as u64
+        };
+        let by_topic = self.by_topic.lock();
+        let topics = by_topic.iter();
+        topics
+            .map(|(topic, changes)| (*topic, count(changes)))
             .collect()
+    }
+
+    /// Whether the node had sampled all topics by a time in seconds.
+    pub(in crate::observe) fn were_known_at(&self, seconds: u64) -> bool {
+        let since = self.known_since.get();
+        since.is_some_and(|since| since.0 / 1_000 <= seconds)
     }
 }
 
@@ -92,20 +114,26 @@ struct Watched {
     next: u64,
     /// The events that were read since the rules last gained a field.
     sampled: u64,
+    /// Whether a round has got to the end of its events.
+    was_read: bool,
 }
 
 impl Observe<'_> {
     /// Samples the events of all topics whose rules read fields. Never ends.
     pub async fn run_field_samples(self) {
         let mut sampler = Sampler::default();
-        loop {
+        for round in 1_u64.. {
             tokio::time::sleep(PAUSE).await;
             let catalog = self.context.log().catalog();
             sampler.follow_catalog(&catalog);
             self.sample_topics(&mut sampler, &catalog).await;
 
             let now = self.context.clock().now();
-            *self.state.field_changes.0.lock() = sampler.changes(now);
+            let changes = &self.state.field_changes;
+            *changes.by_topic.lock() = sampler.changes(now);
+            if sampler.has_read_all() || round >= FIRST_ROUNDS_MAX {
+                changes.known_since.get_or_init(|| now);
+            }
         }
     }
 
@@ -194,6 +222,7 @@ impl Observe<'_> {
             }
         }
         watched.next = end;
+        watched.was_read = true;
         Ok(())
     }
 }
@@ -211,9 +240,17 @@ async fn by_deadline<T>(
 fn slices(unread: Range<u64>, sampled: u64) -> Vec<Range<u64>> {
     let unread_count = unread.end.saturating_sub(unread.start);
     if sampled < LEARNING_EVENTS && unread_count > LEARNING_EVENTS {
-        let last_index = LEARNING_EVENTS / SLICE_EVENTS - 1;
-        let offset = |index| (unread_count - SLICE_EVENTS) * index / last_index;
-        let starts = (0..=last_index).map(|index| unread.start + offset(index));
+        // A round may end among them, and the next one continues.
+        let consecutive = (LEARNING_EVENTS / 2).saturating_sub(sampled) / SLICE_EVENTS;
+        let oldest = (0..consecutive).map(|index| unread.start + index * SLICE_EVENTS);
+
+        let spread = (LEARNING_EVENTS - sampled).div_ceil(SLICE_EVENTS) - consecutive;
+        let rest_start = unread.start + consecutive * SLICE_EVENTS;
+        let rest_count = unread.end - rest_start;
+        let later =
+            (1..=spread).map(|index| rest_start + rest_count * index / spread - SLICE_EVENTS);
+
+        let starts = oldest.chain(later);
         return starts.map(|start| start..start + SLICE_EVENTS).collect();
     }
 
@@ -246,6 +283,11 @@ impl Sampler {
         });
     }
 
+    fn has_read_all(&self) -> bool {
+        let mut topics = self.topics.values();
+        self.stopped_at.is_none() && topics.all(|topic| topic.was_read || topic.rules.is_empty())
+    }
+
     /// How many more pairs the topics of an account may have.
     fn room_of(&self, account: Account) -> usize {
         let of_all: usize = self.pairs.values().sum();
@@ -274,6 +316,7 @@ impl Watched {
             profile: TopicProfile::default(),
             next: 0,
             sampled: 0,
+            was_read: false,
         }
     }
 
@@ -298,10 +341,12 @@ mod tests {
     fn field_samples_cover_the_past_at_first_and_then_the_newest_events() {
         assert_eq!(slices(1..251, 0), [1..101, 101..201, 201..251]);
         assert_eq!(slices(7..7, 0), []);
-        assert_eq!(slices(1..9_001, 1_000), [8_801..8_901, 8_901..9_001]);
+        assert_eq!(slices(1..9_001, 3_000), [8_801..8_901, 8_901..9_001]);
 
-        let spread = slices(1..9_001, 999);
-        assert_eq!(spread.len(), 10);
-        assert_eq!([&spread[0], &spread[9]], [&(1..101), &(8_901..9_001)]);
+        let first = slices(1..9_001, 0);
+        assert_eq!(first.len(), 30);
+        assert_eq!(first[14..16], [1_401..1_501, 1_901..2_001]);
+        assert_eq!(first[29], 8_901..9_001);
+        assert_eq!(slices(1_001..9_001, 1_000), first[10..]);
     }
 }

@@ -83,6 +83,14 @@ impl Observe<'_> {
             alarm.settings.config.period_seconds,
             self.context.clock().now(),
         );
+        // After a start, the node must not clear what it has yet to find again.
+        let config = &alarm.settings.config;
+        let start = end.saturating_sub(config.period_seconds);
+        if config.metric == "topic.changed_fields" && !self.state.field_changes.were_known_at(start)
+        {
+            return;
+        }
+
         let evaluation = (alarm.settings.version, end);
         if evaluated.get(&alarm.name) == Some(&evaluation) {
             return;
@@ -164,7 +172,13 @@ impl Observe<'_> {
             "topic.changed_fields" => {
                 let catalog = self.context.log().catalog();
                 let topic = catalog.topics.get(&*account.full(name))?.topic.id;
-                Some(self.state.field_changes.of(topic).first()?.describe())
+                let changes = self.state.field_changes.of(topic);
+                Some(
+                    changes
+                        .iter()
+                        .find(|change| !change.is_answered())?
+                        .describe(),
+                )
             }
             _ => None,
         };

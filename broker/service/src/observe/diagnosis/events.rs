@@ -64,8 +64,18 @@ impl Observe<'_> {
         evidence.names = visible.take(NAMED_MAX).collect();
         let rules = match evidence.names.join(", ") {
             names if names.is_empty() => "a rule".to_owned(),
+            names if readers.len() > evidence.names.len() => format!("{names} and others"),
             names => names,
         };
+        if change.is_answered() {
+            let fix = format!(
+                "It is read by {rules}, edited since. Check that the edit expects the new form, and \
+                 redo it: {{}} shows where the first event went."
+            );
+            return finding(Cause::FieldChanged, Severity::Info, text, evidence)
+                .with(Advice::new(&fix, [explain]));
+        }
+
         let fix = format!(
             "It is read by {rules}, so these events may be misrouted: {{}} shows where this one \
              went. Fix the producer, or change the rule and redo that change."

@@ -3,7 +3,7 @@
 //! This is a scan and no parser, so that any text costs linear time. A path that it gets wrong is
 //! harmless: only a field that the events did have can be reported.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::limit;
 
@@ -18,6 +18,8 @@ struct Level {
     outer: String,
     /// The path of the input at the current place.
     input: String,
+    /// Whether it has the arguments of `any` or `all`, where the first is the input of the second.
+    is_quantifier: bool,
 }
 
 struct Scan<'t> {
@@ -26,6 +28,10 @@ struct Scan<'t> {
     enclosing: Vec<Level>,
     /// The last token, if it is a symbol; `.` after a path or a value.
     previous: char,
+    /// The last word, if only a bracket has followed it.
+    word: &'t str,
+    /// The paths that `as` has bound.
+    variables: BTreeMap<&'t str, String>,
     paths: BTreeSet<String>,
 }
 
@@ -36,6 +42,8 @@ pub(super) fn paths(expression: &str) -> BTreeSet<String> {
         level: Level::default(),
         enclosing: Vec::new(),
         previous: '(',
+        word: "",
+        variables: BTreeMap::new(),
         paths: BTreeSet::new(),
     };
     while scan.paths.len() < PATHS_MAX && scan.step().is_some() {}
@@ -48,8 +56,16 @@ impl<'t> Scan<'t> {
         let follows_value = self.previous == '.' && self.rest.starts_with('.');
         self.rest = self.rest.trim_start();
         let next = self.rest.chars().next()?;
+        let word = std::mem::take(&mut self.word);
         if next == '.' {
-            self.read_path(follows_value);
+            let input = Some(self.level.input.clone());
+            self.read_path(input.filter(|_| !follows_value));
+            return Some(());
+        }
+        if next == '$' {
+            let (name, rest) = split_name(&self.rest[1..]);
+            self.rest = rest;
+            self.read_path(self.variables.get(name).cloned());
             return Some(());
         }
         if is_in_name(next) {
@@ -65,9 +81,13 @@ impl<'t> Scan<'t> {
                 self.previous = before;
             }
             '"' => self.skip_string(),
-            '(' | '[' | '{' => self.open(next),
+            '(' | '[' | '{' => {
+                self.open(next);
+                self.level.is_quantifier = ["any", "all"].contains(&word);
+            }
             ')' | ']' | '}' => self.close(),
             '?' => self.previous = '.',
+            ';' if self.level.is_quantifier => {}
             ';' => self.level.input.clone_from(&self.level.outer),
             ',' if self.level.opener == '{' => self.level.input.clone_from(&self.level.outer),
             _ => {}
@@ -75,10 +95,11 @@ impl<'t> Scan<'t> {
         Some(())
     }
 
-    /// Reads `.a.b[0]["c"]`. One that follows a variable or a call is not a path of the data.
-    fn read_path(&mut self, follows_value: bool) {
+    /// Reads `.a.b[0]["c"]` below `base`. Without one, as after a call, it is no path of the data.
+    fn read_path(&mut self, base: Option<String>) {
         let begins_term = "(|[;:".contains(self.previous);
-        let mut path = self.level.input.clone();
+        let is_of_data = base.is_some();
+        let mut path = base.unwrap_or_default();
         let start = self.rest.len();
         while let Some(name) = self.next_name() {
             if !name.is_empty() && !path.is_empty() {
@@ -87,17 +108,27 @@ impl<'t> Scan<'t> {
             path.push_str(name);
         }
         if self.rest.len() == start {
-            self.rest = &self.rest[1..];
+            self.rest = self.rest.strip_prefix('.').unwrap_or(self.rest);
         }
         self.previous = '.';
-        if follows_value || path.len() > limit::FILTER_PATH_BYTES_MAX {
+        if !is_of_data || path.len() > limit::FILTER_PATH_BYTES_MAX {
             return;
         }
 
         let following = self.rest.trim_start();
-        if begins_term && following.starts_with('|') && !following.starts_with("|=") {
+        let is_piped = following.starts_with('|') && !following.starts_with("|=");
+        let is_quantified = self.level.is_quantifier && following.starts_with(';');
+        if begins_term && (is_piped || is_quantified) {
             self.level.input.clone_from(&path);
         }
+
+        let binding = following.strip_prefix("as ");
+        if let Some(binding) = binding.and_then(|rest| rest.trim_start().strip_prefix('$')) {
+            let (name, rest) = split_name(binding);
+            self.variables.insert(name, path.clone());
+            self.rest = rest;
+        }
+
         let is_assigned = following.starts_with('=') && !following.starts_with("==");
         if !is_assigned && !path.is_empty() {
             self.paths.insert(path);
@@ -140,6 +171,7 @@ impl<'t> Scan<'t> {
         }
 
         self.previous = '.';
+        self.word = word;
         match word {
             _ if begins_member => {}
             "if" => self.open('i'),
@@ -173,6 +205,7 @@ impl<'t> Scan<'t> {
             opener,
             outer: self.level.input.clone(),
             input: self.level.input.clone(),
+            is_quantifier: false,
         };
         let outer = std::mem::replace(&mut self.level, inner);
         self.enclosing.push(outer);
@@ -226,7 +259,16 @@ mod tests {
             (r#""to \(.name) .not \(.b + ")")" # .no"#, "b name"),
             (".plan = .tier | .n |= 1 | del(.card)", "card n tier"),
             ("if .a | length > 0 then .b else .c end | .d", "a b c d"),
-            (".x as $v | $v.y, $event.type, .[.k], ..", "k x"),
+            (".x as $v | $v.y, $event.type, .[.k], ..", "k x x.y"),
+            (". as $e | select($e.customer.tier == 1)", "customer.tier"),
+            (
+                "select(any(.items[]; .price > 10)) | .id",
+                "id items items.price",
+            ),
+            (
+                "reduce .items[] as $i (0; . + $i.price)",
+                "items items.price",
+            ),
             (r#"). ."open ["#, ""),
         ] {
             let paths = Vec::from_iter(paths(expression)).join(" ");

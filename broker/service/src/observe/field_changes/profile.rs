@@ -89,6 +89,16 @@ impl Change {
         format!("{what}; first seen at {at} in event {sequence}, from source {source:?}")
     }
 
+    /// Whether each rule that reads the field was edited after the change, and so may expect it.
+    pub(in crate::observe) fn is_answered(&self) -> bool {
+        match &self.deviation {
+            Deviation::Field { readers, .. } => readers
+                .iter()
+                .all(|reader| reader.edited_at > self.first.at),
+            Deviation::Schema => false,
+        }
+    }
+
     /// The sequence of the first sampled event that deviates.
     pub(in crate::observe) fn sequence(&self) -> u64 {
         self.first.sequence
@@ -212,8 +222,12 @@ impl FieldProfile {
         let present = ValueType::ALL.into_iter().skip(1);
         let usual = present.max_by_key(|value_type| self.counts[*value_type as usize]);
 
-        let mut readers = self.readers.clone();
-        readers.retain(|reader| current_readers.iter().any(|other| other.is_same_as(reader)));
+        let current = |reader| {
+            current_readers
+                .iter()
+                .find(|other| other.is_same_as(reader))
+        };
+        let mut readers = Vec::from_iter(self.readers.iter().filter_map(current).cloned());
         readers.dedup_by(|one, other| one.is_same_as(other));
         Deviation::Field {
             field: field.clone(),

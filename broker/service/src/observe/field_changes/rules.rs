@@ -26,6 +26,8 @@ pub(in crate::observe) struct Reader {
     pub(in crate::observe) topic: Name,
     /// `None` for the topic's admission.
     pub(in crate::observe) subscription: Option<Name>,
+    /// When its settings were last put.
+    pub(super) edited_at: Timestamp,
     /// The filter that an event must pass to reach the rule.
     gate: Option<Arc<Filter>>,
 }
@@ -53,6 +55,7 @@ impl Rules {
         let admission = Reader {
             topic: topic.name.clone(),
             subscription: None,
+            edited_at: topic.settings.updated_at,
             gate: None,
         };
         rules.add_stages(config.stages(), &admission);
@@ -94,6 +97,7 @@ impl Rules {
         let mut reader = Reader {
             topic: topic.clone(),
             subscription: Some(subscription.name.clone()),
+            edited_at: subscription.settings.updated_at,
             gate: None,
         };
 
