@@ -203,8 +203,9 @@ pub(crate) async fn make_room(
     let deleted = delete_versions(client, name, chosen).await?;
     if !deleted.is_empty() {
         let versions = output::count(deleted.len() as u64, "old version");
+        let names = deleted.join(", ");
         failure::note(&format!(
-            "deleted {versions} of the lookup {name} to make room"
+            "deleted {versions} of the lookup {name} to make room: {names}"
         ));
     }
     Ok(())

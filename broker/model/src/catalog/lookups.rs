@@ -159,23 +159,29 @@ impl Catalog {
         Some(name)
     }
 
-    /// The version that a user pinned before the one in `usage`, and that a rollback would need.
+    /// The versions that a user pinned before the one in `usage`, and that a rollback would need.
+    /// A version that a rollback has restored has two: the one rolled back, and its own predecessor.
     #[must_use]
-    pub fn previous_pin(&self, usage: &LookupUse<'_>) -> Option<&str> {
-        let route = self.topics.get(usage.topic)?;
-        let history = match usage.subscription {
-            Some(name) => &route.subscriptions.get(name)?.deployments,
-            None => &route.topic.deployments,
-        };
+    pub fn previous_pins<'c>(&'c self, usage: &LookupUse<'c>) -> Vec<&'c str> {
+        let history = self
+            .topics
+            .get(usage.topic)
+            .and_then(|route| match usage.subscription {
+                Some(name) => Some(&route.subscriptions.get(name)?.deployments),
+                None => Some(&route.topic.deployments),
+            });
+        let deployments = history.into_iter().flat_map(|history| history.iter().rev());
+        let stages = deployments.flat_map(|deployment| deployment.pipeline.iter());
+        let pins = stages.filter_map(|stage| stage.lookups.get(usage.lookup));
 
-        let stages = history
-            .iter()
-            .rev()
-            .flat_map(|deployment| deployment.pipeline.iter());
-        stages
-            .filter_map(|stage| stage.lookups.get(usage.lookup))
-            .map(String::as_str)
-            .find(|version| *version != usage.version)
+        let mut newest_first = vec![usage.version];
+        newest_first.extend(pins.map(String::as_str));
+        newest_first.dedup();
+        newest_first
+            .array_windows()
+            .filter_map(|[later, earlier]| (*later == usage.version).then_some(*earlier))
+            .take(2)
+            .collect()
     }
 
     /// Every use of a lookup, by lookup and version. A user has each version once, with its most

@@ -279,7 +279,7 @@ impl CatalogApi<'_> {
 
         let current = uses.iter().filter(|usage| usage.role == PinRole::Current);
         let mut previous =
-            BTreeSet::from_iter(current.filter_map(|usage| catalog.previous_pin(usage)));
+            BTreeSet::from_iter(current.flat_map(|usage| catalog.previous_pins(usage)));
         previous.retain(|version| catalog.lookup(name, version).is_some());
 
         let visible = uses

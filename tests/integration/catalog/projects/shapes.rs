@@ -44,11 +44,38 @@ fn a_table_that_loses_a_column_in_use_gets_an_objection() {
         r#"limit (such as "15")"#,
     ];
     assert_contains_all(&refused, &untyped);
+    for (form, count) in [("markdown", "1 warning about"), ("json", "warning_count")] {
+        let posted = project
+            .run(&format!("plan --output {form}"))
+            .exits(3)
+            .stdout;
+        assert_contains(&posted, count);
+        assert!(!posted.contains("such as"), "{posted}");
+    }
 
     project.write("accounts.csv", "id,Limit\na1,15\n");
     let refused = project.run("apply").exits(3).text();
     assert_contains_all(&refused, &["lacks the column limit", "--accept reshaped"]);
     project.run("apply --now --accept reshaped").ok();
+}
+
+#[test]
+fn the_table_before_a_restored_one_is_kept_for_the_next_rollback() {
+    let broker = Broker::start();
+    let project = Checkout::new(broker.url(), LIMITS);
+    let lookup = || broker.client().read("/v1/lookups/accounts");
+    let mut versions = Vec::new();
+    for limit in [1, 2, 3] {
+        project.write("accounts.csv", &format!("id,limit\na1,{limit}\n"));
+        project.run("apply --now").ok();
+        versions.push(lookup()["default_version"].clone());
+    }
+    broker.cli("rollback").ok();
+
+    let restored = lookup();
+    let kept = restored["previous_versions"].as_array().unwrap();
+    assert_eq!(restored["default_version"], versions[1]);
+    assert!(kept.contains(&versions[0]) && kept.contains(&versions[2]));
 }
 
 #[test]

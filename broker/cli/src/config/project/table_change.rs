@@ -1,6 +1,6 @@
 //! What a plan says about a new version of a lookup: counts of rows, and its shape.
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::input::table::{Loss, RowChanges, Shape};
 use crate::output::{count, one_line};
@@ -36,21 +36,31 @@ pub(super) struct TableChange {
 pub(super) struct NewTable {
     pub(super) lookup: String,
     pub(super) shape: Shape,
-    /// The signs that its file means something else.
+    /// The signs that its file means something else. They quote cells.
+    #[serde(rename = "warning_count", serialize_with = "as_count")]
     pub(super) warnings: Vec<String>,
 }
 
 impl NewTable {
-    /// Only the text of a plan has a row. Its other forms are posted and stored.
-    pub(super) fn lines(&self, has_row: bool) -> Vec<String> {
+    /// Only the text of a plan has cells. Its other forms are posted and stored.
+    pub(super) fn lines(&self, has_cells: bool) -> Vec<String> {
         let mut lines = vec![format!("Table {}: {}", self.lookup, self.shape.summary())];
-        if has_row {
+        if has_cells {
             lines.push(format!("  {}", self.shape.first_row()));
+            let warnings = self.warnings.iter();
+            lines.extend(warnings.map(|text| format!("  warning: {}", one_line(text))));
+        } else if !self.warnings.is_empty() {
+            let warnings = count(self.warnings.len() as u64, "warning");
+            lines.push(format!(
+                "  {warnings} about its keys or types: the plan in text has them"
+            ));
         }
-        let warnings = self.warnings.iter();
-        lines.extend(warnings.map(|text| format!("  warning: {}", one_line(text))));
         lines
     }
+}
+
+fn as_count<S: Serializer>(warnings: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+    warnings.len().serialize(serializer)
 }
 
 impl TableChange {

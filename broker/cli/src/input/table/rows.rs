@@ -2,6 +2,7 @@
 
 use anyhow::anyhow;
 
+use super::doubts;
 use super::types::{ColumnType, ColumnTypes, address_range, plain_decimal, push_json_string};
 use crate::output;
 
@@ -94,6 +95,7 @@ pub(super) struct Rows {
     /// What was ignored, and what may be a mistake.
     pub(super) notes: Vec<String>,
     pub(super) warnings: Vec<String>,
+    has_grouped_key: bool,
     rows: Vec<Row>,
     bytes: usize,
 }
@@ -117,6 +119,11 @@ impl Rows {
             let mistake = Mistake::at(offset, format!("the key must be {expected}"));
             mistake.quoting(&format!("the key is {key:?}"))
         })?;
+        if self.key_type == Some(ColumnType::Number) && !self.is_secret && !self.has_grouped_key {
+            let doubt = doubts::about_grouped_key(key.trim());
+            self.has_grouped_key = doubt.is_some();
+            self.warnings.extend(doubt);
+        }
         let key = normalized.as_deref().unwrap_or(key);
 
         let mut line = String::with_capacity(key.len() + value.len() + 20);

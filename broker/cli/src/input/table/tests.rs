@@ -358,6 +358,17 @@ fn default_exports_give_the_same_table() {
 }
 
 #[test]
+fn a_numeric_key_whose_dot_may_separate_thousands_has_a_warning() {
+    let mut typed = options(None);
+    typed.types.insert("min".to_owned(), ColumnType::Number);
+    let warnings = |text: &str| read(text, &typed).unwrap().warnings.join("\n");
+
+    let grouped = warnings("min;tier\n500;a\n2.000;b\n10.000;c\n");
+    assert!(grouped.contains("\"2.000\" is read as 2:"), "{grouped}");
+    assert_eq!(warnings("min,tier\n0.500,a\n7.0,b\n1.125,c\n"), "");
+}
+
+#[test]
 fn a_table_that_may_mean_something_else_has_a_warning() {
     for (text, expected) in [
         (

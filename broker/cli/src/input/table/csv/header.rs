@@ -111,6 +111,8 @@ fn delimiter_for(text: &str, cell_count: usize) -> u8 {
     let mut delimiters = DELIMITERS.into_iter().map(|(byte, _)| byte).chain(*b"|");
     delimiters
         .find(fits)
+        // Every delimiter that is not in the row gives one cell.
+        .filter(|_| cell_count > 1)
         .unwrap_or_else(|| most_frequent_delimiter(text))
 }
 
