@@ -49,7 +49,10 @@ impl Client {
             return 0;
         }
         let scrubs = &self.cluster.catalog().scrubs;
-        let members = self.cluster.status().incarnations;
+        let mut members = self.cluster.status().incarnations;
+        // A node whose disk has died stays a member, and is never clean.
+        let gone = &self.scene.growth.borrow().gone;
+        members.retain(|node, _| !gone.contains(node));
         let pending = members
             .iter()
             .filter_map(|(node, incarnation)| scrubs.pending_cut(*node, incarnation));

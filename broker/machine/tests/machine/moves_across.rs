@@ -155,7 +155,7 @@ impl Run {
             partition: None,
         };
         let to = catalog.placement.queue(WORK);
-        let away = Some((WORK, to)).filter(|_| to != GroupId(home));
+        let away = (to != GroupId(home)).then_some((WORK, to));
         let command = Command::Publish(Publish {
             topic: TopicId(home),
             revision: catalog.revision,

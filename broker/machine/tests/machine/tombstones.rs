@@ -219,7 +219,7 @@ proptest! {
                 node.run(&format!("put-state s1 {key}"));
                 model.remove(&key);
             }
-            let after = Some(key).filter(|_| verb == 2);
+            let after = (verb == 2).then_some(key);
             let keys = model.iter().filter(|it| it.starts_with(&prefix));
             let keys = keys.filter(|it| Some(*it) > after.as_ref()).take(limit as usize);
             let expected = Vec::from_iter(keys.cloned());

@@ -66,7 +66,7 @@ fn the_table_before_a_restored_one_is_kept_for_the_next_rollback() {
     let lookup = || broker.client().read("/v1/lookups/accounts");
     let mut versions = Vec::new();
     for limit in [1, 2, 3] {
-        project.write("accounts.csv", &format!("id,limit\na1,{limit}\n"));
+        project.write("accounts.csv", format!("id,limit\na1,{limit}\n"));
         project.run("apply --now").ok();
         versions.push(lookup()["default_version"].clone());
     }
