@@ -43,12 +43,12 @@ const FIELD_BYTES: usize = 8;
 /// How many consecutive events are read at once.
 const SLICE_EVENTS: u64 = 100;
 
-/// The first events of a topic's profile. Half of them are the oldest of the last day, to learn what
-/// was usual for many types. The others are spread over the rest, to find when that ended.
+/// The first events of a topic's profile. Half of them are the oldest of the last day, to learn
+/// what was usual for many types. The others are spread over the rest, to find when that ended.
 const LEARNING_EVENTS: u64 = 3_000;
 
-/// After this many rounds, a topic that cannot be read no longer delays the alarm.
-const FIRST_ROUNDS_MAX: u64 = 30;
+/// After this time, a topic that cannot be read no longer delays the alarm.
+const FIRST_PASS_MAX: Duration = Duration::from_secs(300);
 
 /// How many of its newest events a topic gives to each later round.
 const NEWEST_EVENTS: u64 = 200;
@@ -122,7 +122,8 @@ impl Observe<'_> {
     /// Samples the events of all topics whose rules read fields. Never ends.
     pub async fn run_field_samples(self) {
         let mut sampler = Sampler::default();
-        for round in 1_u64.. {
+        let began = Instant::now();
+        loop {
             tokio::time::sleep(PAUSE).await;
             let catalog = self.context.log().catalog();
             sampler.follow_catalog(&catalog);
@@ -131,7 +132,7 @@ impl Observe<'_> {
             let now = self.context.clock().now();
             let changes = &self.state.field_changes;
             *changes.by_topic.lock() = sampler.changes(now);
-            if sampler.has_read_all() || round >= FIRST_ROUNDS_MAX {
+            if sampler.has_read_all() || began.elapsed() >= FIRST_PASS_MAX {
                 changes.known_since.get_or_init(|| now);
             }
         }

@@ -1,6 +1,7 @@
 <script lang="ts">
   // What the broker watches by itself, who is told, and what it has said.
   import { language } from '../language.svelte'
+  import { alarmsText } from '../text/alarms'
   import { router } from '../route.svelte'
   import Tabs from '../ui/Tabs.svelte'
   import Firing from './alarm/Firing.svelte'
@@ -9,7 +10,7 @@
   import Rules from './alarm/Rules.svelte'
   import Silences from './alarm/Silences.svelte'
 
-  const text = $derived(language.text.alarms)
+  const text = $derived(alarmsText())
   const tab = $derived(router.now.query.get('tab') ?? 'firing')
 </script>
 

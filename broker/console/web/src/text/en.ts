@@ -1,5 +1,4 @@
 // Every word of the console in English. `zh` has the same, or nothing compiles.
-import { alarms } from './en/alarms'
 import { findings } from './en/findings'
 import { cluster, find } from './en/operations'
 import { example, overview } from './en/overview'
@@ -10,7 +9,6 @@ import { topics } from './en/topics'
 
 export const en = {
   ...shell,
-  alarms,
   cluster,
   example,
   find,

@@ -1,6 +1,5 @@
 // Every word of the console in Chinese.
 import type { en } from './en'
-import { alarms } from './zh/alarms'
 import { findings } from './zh/findings'
 import { cluster, find } from './zh/operations'
 import { example, overview } from './zh/overview'
@@ -11,7 +10,6 @@ import { topics } from './zh/topics'
 
 export const zh: typeof en = {
   ...shell,
-  alarms,
   cluster,
   example,
   find,

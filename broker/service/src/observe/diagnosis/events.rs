@@ -69,8 +69,8 @@ impl Observe<'_> {
         };
         if change.is_answered() {
             let fix = format!(
-                "It is read by {rules}, edited since. Check that the edit expects the new form, and \
-                 redo it: {{}} shows where the first event went."
+                "It is read by {rules}, edited since. Check that the edit expects the new form, \
+                 and redo it: {{}} shows where the first event went."
             );
             return finding(Cause::FieldChanged, Severity::Info, text, evidence)
                 .with(Advice::new(&fix, [explain]));

@@ -4,7 +4,7 @@
   import { configOf, merge } from '../../api/merge'
   import { Deed } from '../../deed.svelte'
   import { SHOWN_MAX } from '../../figures'
-  import { language } from '../../language.svelte'
+  import { alarmsText } from '../../text/alarms'
   import { live, ONCE } from '../../live.svelte'
   import { Preview } from '../../preview.svelte'
   import { DEFAULT_ACCOUNT, session } from '../../session.svelte'
@@ -14,7 +14,7 @@
 
   let { alarm, onclose }: { alarm?: Schemas['Alarm']; onclose: () => void } = $props()
 
-  const text = $derived(language.text.alarms)
+  const text = $derived(alarmsText())
   const deed = new Deed()
   const series = live((signal) => call('get', '/v1/series', { signal }), ONCE)
   const query = { limit: SHOWN_MAX }

@@ -4,6 +4,7 @@
   import { oneOf } from '../../api/merge'
   import { Deed } from '../../deed.svelte'
   import { language } from '../../language.svelte'
+  import { alarmsText } from '../../text/alarms'
   import { Preview } from '../../preview.svelte'
   import Field from '../../ui/Field.svelte'
   import Refusal from '../../ui/Refusal.svelte'
@@ -11,7 +12,7 @@
 
   let { notifier, onclose }: { notifier?: Schemas['Notifier']; onclose: () => void } = $props()
 
-  const text = $derived(language.text.alarms)
+  const text = $derived(alarmsText())
   const deed = new Deed()
   const KINDS = ['webhook', 'slack', 'email', 'topic', 'queue'] as const
 

@@ -2,6 +2,7 @@
   import { call } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { duration, language } from '../../language.svelte'
+  import { alarmsText } from '../../text/alarms'
   import { told } from '../../told.svelte'
   import Dialog from '../../ui/Dialog.svelte'
   import Field from '../../ui/Field.svelte'
@@ -16,7 +17,7 @@
 
   const HOURS = [0.5, 1, 4, 24, 168]
 
-  const text = $derived(language.text.alarms)
+  const text = $derived(alarmsText())
   const deed = new Deed()
 
   // The form begins with what was chosen, and then belongs to whoever types.

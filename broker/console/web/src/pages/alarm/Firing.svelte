@@ -1,7 +1,8 @@
 <script lang="ts">
   // For what alarms fire now, or soon will.
   import { call, type Schemas } from '../../api/client'
-  import { duration, language, time } from '../../language.svelte'
+  import { duration, time } from '../../language.svelte'
+  import { alarmsText } from '../../text/alarms'
   import { attention, live, SELDOM } from '../../live.svelte'
   import { link } from '../../route.svelte'
   import Icon from '../../ui/Icon.svelte'
@@ -11,7 +12,7 @@
 
   type Standing = Schemas['AlarmState']
 
-  const text = $derived(language.text.alarms)
+  const text = $derived(alarmsText())
   const query = { limit: 200 }
   const all = live((signal) => call('get', '/v1/alarm-states', { query, signal }), SELDOM)
   let chosen = $state<Standing>()

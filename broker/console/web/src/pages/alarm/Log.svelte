@@ -2,6 +2,7 @@
   // What alarms have said, and who was told.
   import { call, type Schemas } from '../../api/client'
   import { language, time } from '../../language.svelte'
+  import { alarmsText } from '../../text/alarms'
   import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
   import { router } from '../../route.svelte'
@@ -10,7 +11,7 @@
 
   const ROWS = 50
 
-  const text = $derived(language.text.alarms)
+  const text = $derived(alarmsText())
   const after = $derived(router.now.query.get('after') ?? '')
   const shown = live((signal) => {
     const query = { limit: ROWS, after: after ? Number(after) : undefined }

@@ -1,13 +1,13 @@
 <script lang="ts">
   import { call, type Schemas } from '../../api/client'
   import { SHOWN_MAX } from '../../figures'
-  import { language } from '../../language.svelte'
+  import { alarmsText } from '../../text/alarms'
   import { live, SELDOM } from '../../live.svelte'
   import { router } from '../../route.svelte'
   import ResourceList from '../../ui/ResourceList.svelte'
   import EditNotifier from './EditNotifier.svelte'
 
-  const text = $derived(language.text.alarms)
+  const text = $derived(alarmsText())
   const query = { limit: SHOWN_MAX }
   const all = live((signal) => call('get', '/v1/notifiers', { query, signal }), SELDOM)
 

@@ -3,6 +3,7 @@
   import { Deed } from '../../deed.svelte'
   import { SHOWN_MAX } from '../../figures'
   import { language } from '../../language.svelte'
+  import { alarmsText } from '../../text/alarms'
   import { live, SELDOM } from '../../live.svelte'
   import { router } from '../../route.svelte'
   import ResourceList from '../../ui/ResourceList.svelte'
@@ -11,7 +12,7 @@
 
   type Alarm = Schemas['Alarm']
 
-  const text = $derived(language.text.alarms)
+  const text = $derived(alarmsText())
   const query = { limit: SHOWN_MAX }
   const all = live((signal) => call('get', '/v1/alarms', { query, signal }), SELDOM)
   const deed = new Deed()

@@ -3,11 +3,12 @@
   import { Deed } from '../../deed.svelte'
   import { SHOWN_MAX } from '../../figures'
   import { language, time } from '../../language.svelte'
+  import { alarmsText } from '../../text/alarms'
   import { attention, live, SELDOM } from '../../live.svelte'
   import ResourceList from '../../ui/ResourceList.svelte'
   import EditSilence from './EditSilence.svelte'
 
-  const text = $derived(language.text.alarms)
+  const text = $derived(alarmsText())
   const query = { limit: SHOWN_MAX }
   const shown = live((signal) => call('get', '/v1/silences', { query, signal }), SELDOM)
   const all = (pattern = '*') => (pattern === '*' ? language.text.actions.all : pattern)

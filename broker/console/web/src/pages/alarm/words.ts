@@ -5,7 +5,7 @@ import { link, lookupLink } from '../../route.svelte'
 
 /** The name of an object; the number of a node alone says little. */
 export function called(metric: string, name: string): string {
-  const kind = language.text.alarms.kindsOf[metric.split('.')[0]!]
+  const kind = language.text.objectKinds[metric.split('.')[0]!]
   return kind ? `${kind} ${name}` : name
 }
 

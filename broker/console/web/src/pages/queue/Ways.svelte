@@ -51,7 +51,7 @@
           {#each links as one (one.name)}
             <li class="row spread">
               <a class="link" href={link(['links', one.name])}>{one.name}</a>
-              <span class="tag">{language.text.alarms.kindsOf.link}</span>
+              <span class="tag">{language.text.objectKinds.link}</span>
             </li>
           {/each}
           {#each sources as source (source)}

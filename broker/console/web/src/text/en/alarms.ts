@@ -10,7 +10,6 @@ export const alarms = {
   calm: 'No alarms are firing',
   calmWhy: 'All queues, plugins and nodes are within their thresholds.',
   object: 'Resource',
-  kindsOf: { node: 'node', group: 'group', link: 'link', user: 'user' } as Record<string, string>,
   alarm: 'Alarm',
   value: 'Value',
   valueWhat: 'A firing alarm shows its value at the last notification, not the current one.',

@@ -79,3 +79,10 @@ export const actions = {
   back: 'Back',
   next: 'Next',
 }
+
+export const objectKinds: Record<string, string> = {
+  node: 'node',
+  group: 'group',
+  link: 'link',
+  user: 'user',
+}

@@ -23,7 +23,7 @@ export const topics = {
   noneWhy: 'A topic delivers each event to all its subscriptions. Create one here, or run:',
   sinceCreated: 'since creation',
   keptWhat: 'still readable',
-  cutShort: (kept: string, wanted: string) => `retains ${kept} of the requested ${wanted}`,
+  cutShort: (kept: string, wanted: string) => `${kept} of ${wanted}`,
   onlyForwarded: 'Its events come from other topics, which retain them.',
   parkedWhat: 'set aside, with a reason',
   events: 'Events',

@@ -1,6 +1,7 @@
 import { whole } from '../../numbers.svelte'
+import type { alarms as en } from '../en/alarms'
 
-export const alarms = {
+export const alarms: typeof en = {
   firing: '当前',
   rules: '规则',
   notifiers: '通知方式',
@@ -9,7 +10,6 @@ export const alarms = {
   calm: '没有触发的告警',
   calmWhy: '没有队列、插件或节点越过阈值。',
   object: '对象',
-  kindsOf: { node: '节点', group: '组', link: '链路', user: '用户' } as Record<string, string>,
   alarm: '告警',
   value: '值',
   valueWhat: '触发中的告警显示上次通知时的值，而非当前值。',

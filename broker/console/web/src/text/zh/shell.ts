@@ -79,3 +79,10 @@ export const actions = {
   back: '上一页',
   next: '下一页',
 }
+
+export const objectKinds: Record<string, string> = {
+  node: '节点',
+  group: '组',
+  link: '链路',
+  user: '用户',
+}

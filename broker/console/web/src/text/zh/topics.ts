@@ -21,7 +21,7 @@ export const topics = {
   noneWhy: '主题把每个事件送给所有需要它的人。在这里创建，或者输入：',
   sinceCreated: '自创建以来',
   keptWhat: '可以读取的事件',
-  cutShort: (kept: string, wanted: string) => `要求保留 ${wanted}，实际 ${kept}`,
+  cutShort: (kept: string, wanted: string) => `${kept}（要求 ${wanted}）`,
   onlyForwarded: '它的事件来自其他主题，由那些主题保留。',
   parkedWhat: '连同原因一起放在一边',
   events: '事件',
