@@ -175,7 +175,8 @@ async function serveHistory(isDown = () => false) {
   await page.route('**/v1/history?*', (route) => {
     const query = new URL(route.request().url()).searchParams
     const values = Array.from({ length: 60 }, (_, at) => (isDown(at) ? null : at))
-    const names = (query.get('series') || 'ready,leased,in,acked,published,unmatched').split(',')
+    const all = 'ready,leased,in,acked,published,arrived,unmatched'
+    const names = (query.get('series') || all).split(',')
     const series = Object.fromEntries(names.map((name) => [name, values]))
     const objects = Object.fromEntries(
       query

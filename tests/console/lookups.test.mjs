@@ -70,11 +70,13 @@ test('the list shows who pins each version, and no content', async () => {
   await ask('POST', '/v1/topics/orders/messages', { customer: '007', email: 'ann@example.com' })
 
   await page.reload()
-  await link('orders / route', row(/^monday pinned 1 .* in force$/)).waitFor()
-  await row(/^tuesday 2 .* unused/).waitFor()
+  await link('orders / route', row(/^monday pinned Shape 1 .* in force$/)).waitFor()
+  await row(/^tuesday Shape 2 .* unused/).waitFor()
   await shows('secret', region('keys'))
   assert.doesNotMatch(await page.locator('main').textContent(), new RegExp(`${SECRET}|region`))
 
+  await button('Shape', row(/^monday/)).click()
+  await shows('region: text', region('customers'))
   await tab.assertAccessible()
   await tab.assertFits(390)
   await page.setViewportSize({ width: 1280, height: 900 })
