@@ -20,6 +20,8 @@ type Reached = BTreeMap<u64, BTreeSet<QueueId>>;
 struct TypeShares {
     events: u64,
     queues: BTreeMap<QueueId, u64>,
+    /// How many events there were up to each queue's last.
+    latest: BTreeMap<QueueId, u64>,
 }
 
 /// The types that one queue no longer gets.
@@ -75,7 +77,11 @@ impl Observe<'_> {
 
             for (queue, count) in &earlier.queues {
                 let expected = count * later.events / earlier.events;
+                // What had stopped before is the matter of an earlier change.
+                let latest = earlier.latest[queue];
+                let had_stopped = count * (earlier.events - latest) >= MISSED_EVENTS_MIN * latest;
                 if (*count).min(expected) >= MISSED_EVENTS_MIN
+                    && !had_stopped
                     && !later.queues.contains_key(queue)
                     && watched.contains(queue)
                 {
@@ -112,6 +118,7 @@ impl Observe<'_> {
                 shares.events += 1;
                 for queue in queues {
                     *shares.queues.entry(*queue).or_default() += 1;
+                    shares.latest.insert(*queue, shares.events);
                 }
             }
         }
