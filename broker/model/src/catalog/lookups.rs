@@ -160,7 +160,7 @@ impl Catalog {
     }
 
     /// The versions that a user pinned before the one in `usage`, and that a rollback would need.
-    /// A version that a rollback has restored has two: the one rolled back, and its own predecessor.
+    /// One that a rollback has restored has two: the one rolled back, and its own predecessor.
     #[must_use]
     pub fn previous_pins<'c>(&'c self, usage: &LookupUse<'c>) -> Vec<&'c str> {
         let history = self

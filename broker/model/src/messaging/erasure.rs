@@ -240,8 +240,8 @@ pub enum LeftReason {
     /// The message belongs to an open transaction.
     Transaction,
     /// The place has messages that do not name their event, and got edited copies of a selected
-    /// one before format 7. For a state: the plugin's outputs name no event, so only `mentions` with
-    /// a text of the data find them.
+    /// one before format 7. For a state: the plugin's outputs name no event, so only `mentions`
+    /// with a text of the data find them.
     Untraced,
     /// A stateful plugin may have kept more selected events than one erasure can follow by id.
     TooManyHeld,
