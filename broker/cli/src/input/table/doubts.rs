@@ -60,20 +60,6 @@ pub(super) fn about_keys(rows: &[Row], key: Option<&str>) -> Option<String> {
     })
 }
 
-/// Returns a warning for a numeric key such as `2.000`, whose dot may separate thousands.
-pub(super) fn about_grouped_key(key: &str) -> Option<String> {
-    let (whole, fraction) = key.split_once('.')?;
-    let is_grouped =
-        (1..=3).contains(&whole.len()) && !whole.starts_with('0') && fraction.len() == 3;
-    let number = plain_decimal(key).ok()?;
-    (is_grouped && fraction.ends_with('0')).then(|| {
-        format!(
-            "the key {key:?} is read as {number}: if the dot separates thousands, write \
-             {whole}{fraction}, or `lookup_floor` finds the wrong row"
-        )
-    })
-}
-
 /// Whether text looks like a number with separators or an exponent.
 fn is_formatted(key: &str) -> bool {
     let unsigned = key.trim_start_matches(['-', '+']);

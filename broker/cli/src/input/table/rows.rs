@@ -2,8 +2,9 @@
 
 use anyhow::anyhow;
 
-use super::doubts;
-use super::types::{ColumnType, ColumnTypes, address_range, plain_decimal, push_json_string};
+use super::types::{
+    ColumnType, ColumnTypes, address_range, grouping_warning, plain_decimal, push_json_string,
+};
 use crate::output;
 
 /// The broker's limits.
@@ -120,7 +121,7 @@ impl Rows {
             mistake.quoting(&format!("the key is {key:?}"))
         })?;
         if self.key_type == Some(ColumnType::Number) && !self.is_secret && !self.has_grouped_key {
-            let doubt = doubts::about_grouped_key(key.trim());
+            let doubt = grouping_warning(key.trim());
             self.has_grouped_key = doubt.is_some();
             self.warnings.extend(doubt);
         }

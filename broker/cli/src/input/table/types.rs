@@ -127,6 +127,20 @@ pub(super) fn plain_decimal(text: &str) -> Result<String, &'static str> {
     Ok([sign, whole, point, fraction].concat())
 }
 
+/// Returns a warning for a numeric key such as `2.000`, whose dot may separate thousands.
+pub(super) fn grouping_warning(key: &str) -> Option<String> {
+    let (whole, fraction) = key.split_once('.')?;
+    let is_grouped =
+        (1..=3).contains(&whole.len()) && !whole.starts_with('0') && fraction.len() == 3;
+    let number = plain_decimal(key).ok()?;
+    (is_grouped && fraction.ends_with('0')).then(|| {
+        format!(
+            "the key {key:?} is read as {number}: if the dot separates thousands, write \
+             {whole}{fraction}, or `lookup_floor` finds the wrong row"
+        )
+    })
+}
+
 /// Whether the broker compares a key by its value, if all keys of its table are such.
 pub(super) fn is_decimal(key: &str) -> bool {
     let magnitude = key.strip_prefix('-').unwrap_or(key);
