@@ -23,7 +23,7 @@ const NOTHING: ScrubRequest = ScrubRequest {
 #[derive(Default)]
 pub(crate) struct Scrubbing {
     pub(crate) is_on: bool,
-    /// The planted markers, each with the number of cuts that may have preceded it.
+    /// Each marker, with the number of scrubs ordered when it was written. Later ones remove it.
     markers: Vec<(String, u64)>,
     /// The nodes that were seen clean, with the number of the cut.
     pub(crate) finished: BTreeSet<(u64, u64)>,
@@ -92,7 +92,7 @@ impl Client {
         self.scene.log(format!("node {node}: {request:?}: {is_ok}"));
     }
 
-    /// Ends the repetition, and orders a scrub after all markers.
+    /// Turns off periodic scrubs, and then requests a final one that covers all markers.
     async fn order_last_scrub(&self) -> Option<()> {
         self.cluster.fresh().await.ok()?;
         let scrubs = &self.cluster.catalog().scrubs;

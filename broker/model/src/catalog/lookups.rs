@@ -43,7 +43,7 @@ impl LookupUsage {
 }
 
 impl Catalog {
-    /// Sums the lookups of an account. This must be the whole catalog, with full names.
+    /// Returns the total size of an account's lookups. Call it on the catalog of all accounts.
     #[must_use]
     pub fn lookup_usage(&self, account: Account) -> LookupUsage {
         let stored = self.lookups.values();

@@ -60,7 +60,7 @@ const PAIRS_MAX: usize = 200_000;
 #[derive(Default)]
 pub(in crate::observe) struct FieldChanges {
     by_topic: Mutex<BTreeMap<TopicId, Arc<[Change]>>>,
-    /// When the node had first sampled all topics. Until then, no change means nothing.
+    /// When the node finished its first pass over all topics. Until then, changes may be missing.
     known_since: OnceLock<Timestamp>,
 }
 
@@ -74,7 +74,7 @@ impl FieldChanges {
             .unwrap_or_default()
     }
 
-    /// The number of changes that no edit has answered, for each topic that has any change.
+    /// Counts the changes of each topic, except those whose rules were edited afterwards.
     pub(in crate::observe) fn counts(&self) -> BTreeMap<TopicId, u64> {
         let count = |changes: &[Change]| {
             let open = changes.iter().filter(|change| !change.is_answered());
@@ -114,7 +114,7 @@ struct Watched {
     next: u64,
     /// The events that were read since the rules last gained a field.
     sampled: u64,
-    /// Whether a round has got to the end of its events.
+    /// Whether the topic was sampled up to its newest event at least once.
     was_read: bool,
 }
 

@@ -72,7 +72,7 @@ pub(super) fn sample(rows: &[Row]) -> impl Iterator<Item = &Row> {
     with_value.step_by(rows.len().div_ceil(SAMPLE_ROWS).max(1))
 }
 
-/// Returns the cells of a value by their column. One that is not an object is a cell without a name.
+/// Splits a value into named cells. A value that is not an object is one unnamed cell.
 pub(super) fn cells(value: &str) -> Vec<(String, &str)> {
     match serde_json::from_str::<BTreeMap<String, &RawValue>>(value) {
         Ok(members) => Vec::from_iter(members.into_iter().map(|(name, cell)| (name, cell.get()))),
@@ -162,7 +162,7 @@ impl Shape {
         losses
     }
 
-    /// Whether the column has nothing but text. The name of a value that is no object is empty.
+    /// Whether a column contains only text. A value that is not an object has the column name `""`.
     pub(super) fn is_text(&self, name: &str) -> bool {
         let mut columns = self.columns.iter();
         columns.any(|column| column.name == name && column.types.iter().eq(["text"]))

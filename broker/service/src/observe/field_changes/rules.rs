@@ -1,4 +1,4 @@
-//! The fields that the filters and jq rules behind a topic read.
+//! Lists the fields that filters and jq rules read, in a topic and its downstream topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::jq;
 /// The most fields that are followed in one topic.
 const FIELDS_MAX: usize = 1_000;
 
-/// The work of the filters that decide whether a rule reads a field in one event.
+/// The maximum number of filter steps for finding the rules that one event reaches.
 const FILTER_STEPS: u64 = 100_000;
 
 /// A subscription or an admission that reads a field.
@@ -26,7 +26,7 @@ pub(in crate::observe) struct Reader {
     pub(in crate::observe) topic: Name,
     /// `None` for the topic's admission.
     pub(in crate::observe) subscription: Option<Name>,
-    /// When its settings were last put.
+    /// When its settings were last written.
     pub(super) edited_at: Timestamp,
     /// The filter that an event must pass to reach the rule.
     gate: Option<Arc<Filter>>,
@@ -60,7 +60,7 @@ impl Rules {
         };
         rules.add_stages(config.stages(), &admission);
 
-        // Another account's rules are not the business of this one.
+        // Rules of other accounts are skipped.
         let mut seen = BTreeSet::from([&topic.name]);
         let mut pending = vec![route];
         while let Some(next) = pending.pop() {

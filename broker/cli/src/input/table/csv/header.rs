@@ -24,7 +24,8 @@ pub(super) const UNNAMED_FIRST: &str = "the first column has no name; name the k
     --key (`key` in a project file), or take this one with --key ''";
 
 pub(super) const MAY_BE_DATA: &str = "the first row was read as the header, but it resembles the \
-    second; if the file has no header, name its columns with --columns (`columns` in a project file)";
+    second; if the file has no header, name its columns with --columns (`columns` in a project \
+    file)";
 
 pub(super) struct Header {
     /// Without the spaces around them.
@@ -50,7 +51,7 @@ impl Header {
         format!("the header in line {}", line_at(text, self.offset))
     }
 
-    /// Whether it may be a row like this one: their keys differ only in digits, as `c1` and `c2` do.
+    /// Whether the header looks like data: its key and the record's differ only in digits.
     pub(super) fn is_like(&self, record: &Records<'_>) -> bool {
         let without_digits = |text: &str| text.replace(|next: char| next.is_ascii_digit(), "");
         let name = &self.names[self.key];

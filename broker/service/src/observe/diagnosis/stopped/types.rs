@@ -77,7 +77,7 @@ impl Observe<'_> {
 
             for (queue, count) in &earlier.queues {
                 let expected = count * later.events / earlier.events;
-                // What had stopped before is the matter of an earlier change.
+                // Skip a type that had already stopped: an earlier change caused that.
                 let latest = earlier.latest[queue];
                 let had_stopped = count * (earlier.events - latest) >= MISSED_EVENTS_MIN * latest;
                 if (*count).min(expected) >= MISSED_EVENTS_MIN
