@@ -186,8 +186,15 @@ fn a_replica_refuses_the_snapshot_of_another_history() {
     (0..240).for_each(|_| drop(send(&cluster.client(3), "salaries", &large)));
 
     start_unready(&mut cluster, 1, "stopped its replica of group 1");
+
     let log = cluster.node(1).log();
-    assert!(!log.contains("installed a snapshot"), "{log}");
+    let has_installed =
+        |group: u32| log.contains(&format!("installed a snapshot from the leader group={group}"));
+    assert!(!has_installed(1), "{log}");
+
+    // The catalog may have lost nothing. It then catches up, by entries or by a snapshot.
+    let is_catalog_stopped = log.contains("stopped its replica of group 0");
+    assert!(!(is_catalog_stopped && has_installed(0)), "{log}");
 }
 
 #[test]
