@@ -229,7 +229,7 @@ impl Driver {
 
     /// Estimates how many messages the destination can take.
     async fn capacity(&self, worker: &Worker) -> Result<u64, Failure> {
-        let service = worker.service.for_link(&worker.link);
+        let service = worker.service.for_job(&worker.link.name);
         let capacity = service
             .messaging()
             .capacity(&worker.link, self.message_bytes)

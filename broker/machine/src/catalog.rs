@@ -13,6 +13,7 @@ mod commands;
 mod component;
 mod cursor;
 mod deployment;
+mod feed;
 pub(crate) mod format;
 mod hold;
 pub(crate) mod layout;
@@ -69,6 +70,7 @@ pub(crate) use updates::updates;
 /// - The catalog matches the rows, at the group's revision.
 /// - Every destination, dead-letter queue and plugin version that a configuration names exists.
 /// - Topics form no cycle, and no chain longer than [`millrace_model::limit::TOPIC_HOPS_MAX`].
+/// - No topic reaches a queue that feeds it.
 /// - Each effective change takes one revision. A put that changes nothing takes none.
 #[derive(Debug)]
 pub(crate) struct CatalogState {

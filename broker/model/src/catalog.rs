@@ -111,6 +111,9 @@ pub struct Topic {
     /// Its part in a change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub membership: Option<Arc<Membership>>,
+    /// Whether a queue has ever fed it. Its events may then be made from those of other topics.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_fed: bool,
     /// Set by [`Topic::on_side`] if the rules are not those in force.
     #[serde(skip)]
     pub is_other_side: bool,

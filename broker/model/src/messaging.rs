@@ -6,6 +6,7 @@ pub mod dead_letter;
 pub mod decision;
 pub mod erasure;
 pub mod exit;
+pub mod feed;
 pub mod intake;
 pub mod kind;
 pub mod memory;

@@ -17,6 +17,8 @@ use crate::answer::PushResult;
 #[derive(Debug)]
 pub(crate) struct Metrics {
     requests: Family<[(&'static str, &'static str); 1], Counter>,
+    /// The events that pushes have published to a topic, and their failed attempts.
+    publishes: Family<[(&'static str, &'static str); 1], Counter>,
     /// How long the requests took, in seconds.
     times: Histogram,
     /// Queues that this node pushes.
@@ -32,6 +34,7 @@ impl Metrics {
     pub(crate) fn new(failing: Arc<PushStatus>, registry: &mut Registry) -> Self {
         let metrics = Self {
             requests: Family::default(),
+            publishes: Family::default(),
             // From a millisecond to half a minute.
             times: Histogram::new(exponential_buckets(0.001, 2.0, 16)),
             queues: Gauge::default(),
@@ -43,6 +46,11 @@ impl Metrics {
         }
         let about = "Push requests, by outcome";
         registry.register("millrace_push_requests", about, metrics.requests.clone());
+        for outcome in ["published", "refused", "blocked"] {
+            metrics.count_publishes(outcome, 0);
+        }
+        let about = "Events that pushes tried to publish to a topic, by outcome";
+        registry.register("millrace_push_publishes", about, metrics.publishes.clone());
         let about = "Duration of push requests";
         registry.register("millrace_push_seconds", about, metrics.times.clone());
         let about = "Queues that this node pushes to an endpoint";
@@ -56,6 +64,11 @@ impl Metrics {
     pub(crate) fn note_away(&self, queue: QueueId, is_away: bool) {
         self.status.set_failing(queue, is_away);
         self.away.inc_by(if is_away { 1 } else { -1 });
+    }
+
+    pub(crate) fn count_publishes(&self, outcome: &'static str, events: usize) {
+        let labels = [("outcome", outcome)];
+        self.publishes.get_or_create(&labels).inc_by(events as u64);
     }
 
     /// Counts a request that took so long.

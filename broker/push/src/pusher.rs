@@ -7,7 +7,7 @@ use std::time::Duration;
 use millrace_model::catalog::Queue;
 use millrace_model::limit;
 use millrace_model::observe::push_status::PushStatus;
-use millrace_service::{Leadership, Service, Stop, Supervisor, Task};
+use millrace_service::{Leadership, MemoryBudget, Service, Stop, Supervisor, Task};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 
@@ -41,6 +41,8 @@ impl Pusher {
         Self(Arc::new(Shared {
             service: service.isolated(limit::PUSH_BYTES_IN_FLIGHT_MAX + RESERVED_BYTES),
             client: PushClient::new(outgoing.route()),
+            reply_client: PushClient::new(outgoing.reply_route()),
+            reply_memory: MemoryBudget::new(limit::REPLY_BYTES_IN_FLIGHT_MAX),
             origin: handshake::origin(outgoing.public_url.as_deref()),
             metrics: Arc::new(Metrics::new(failing, registry)),
         }))

@@ -3,8 +3,12 @@
 mod carried;
 mod credentials;
 mod delivery;
+mod feed;
+mod relay;
+mod reply;
 mod token;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -15,7 +19,9 @@ use millrace_model::catalog::Queue;
 use millrace_model::config::push::{Push, PushFormat};
 use millrace_model::observe::push_status::ResumePush;
 use millrace_model::ports::LeasedEvent;
-use millrace_service::{Pace, ReceiveRequest, Received, Service, ServiceError, Task};
+use millrace_service::{
+    Feed, MemoryBudget, Pace, ReceiveRequest, Received, Service, ServiceError, Task,
+};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
@@ -55,6 +61,10 @@ const LOOK_AHEAD: u32 = 100;
 pub(crate) struct Shared {
     pub(crate) service: Service,
     pub(crate) client: PushClient,
+    /// For requests whose responses are published.
+    pub(crate) reply_client: PushClient,
+    /// Apart from the memory for messages, which a response would otherwise wait for.
+    pub(crate) reply_memory: MemoryBudget,
     /// The name by which the broker introduces itself to endpoints.
     pub(crate) origin: HeaderValue,
     pub(crate) metrics: Arc<Metrics>,
@@ -67,6 +77,10 @@ pub(crate) struct PushQueue {
     push: Push,
     url: Uri,
     client: PushClient,
+    /// Set if the push publishes to a topic.
+    feed: Option<Feed>,
+    /// Set when the task ends, so that no response keeps waiting for its topic.
+    is_ending: AtomicBool,
     /// The signing keys and custom headers, set before the first push.
     keys: OnceLock<Credentials>,
     /// Set if the push uses OAuth.
@@ -85,13 +99,22 @@ impl PushQueue {
     /// The queue with its endpoint; `None` when it has none.
     pub(crate) fn new(shared: &Arc<Shared>, queue: Arc<Queue>, asked: AskedPause) -> Option<Self> {
         let push = *queue.settings.config.push.clone()?;
+        let client = match push.reply {
+            Some(_) => &shared.reply_client,
+            None => &shared.client,
+        };
         Some(Self {
             shared: Arc::clone(shared),
-            url: push.url.parse().ok()?,
-            client: match &push.ca {
-                Some(ca) => shared.client.trusting(ca).ok()?,
-                None => shared.client.clone(),
+            url: match push.topic {
+                Some(_) => Uri::default(),
+                None => push.url.parse().ok()?,
             },
+            client: match &push.ca {
+                Some(ca) => client.trusting(ca).ok()?,
+                None => client.clone(),
+            },
+            feed: Feed::of(&queue),
+            is_ending: AtomicBool::new(false),
             keys: OnceLock::new(),
             tokens: match &push.oauth {
                 Some(oauth) => {
@@ -132,6 +155,8 @@ impl PushQueue {
             () = pushed.push_until_changed(&permits, &done) => {}
         }
 
+        pushed.is_ending.store(true, Ordering::Relaxed);
+
         // A request releases its permit once it has handed its messages to the settler.
         let _ = permits.acquire_many(in_flight_max).await;
         drop(done);
@@ -149,6 +174,10 @@ impl PushQueue {
         permits: &Arc<Semaphore>,
         done: &mpsc::Sender<Done>,
     ) {
+        if self.push.topic.is_some() {
+            return Box::pin(self.relay_until_changed(permits, done)).await;
+        }
+
         self.find_keys().await;
         let pace = self.agree().await;
         *self.pace.lock().await = pace;

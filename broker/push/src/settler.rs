@@ -47,7 +47,12 @@ fn grouped(batch: impl Iterator<Item = Done>) -> Vec<(SettleAction, Vec<Receipt>
 }
 
 /// Settles messages, with retries. A message that cannot be settled comes back when its lease ends.
-async fn settle(service: &Service, queue: &str, receipts: Vec<Receipt>, how: SettleAction) {
+pub(crate) async fn settle(
+    service: &Service,
+    queue: &str,
+    receipts: Vec<Receipt>,
+    how: SettleAction,
+) {
     let until = Instant::now() + SETTLE_MAX;
     let receipts: Vec<_> = receipts.into_iter().map(Some).collect();
     loop {

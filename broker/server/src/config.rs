@@ -115,6 +115,8 @@ pub(crate) struct Config {
     pub(crate) no_docs: bool,
     /// Networks that queues may push to although they are not public.
     pub(crate) push_allow: Vec<IpNet>,
+    /// Those of them whose responses a push may publish.
+    pub(crate) reply_allow: Vec<IpNet>,
     /// HTTP proxy for the broker's own requests, or `env` for that of the environment.
     pub(crate) outgoing_proxy: Option<SecretUrl>,
     /// Domains, addresses and networks that are reached without the proxy.
@@ -239,6 +241,7 @@ impl Default for Config {
             no_console: false,
             no_docs: false,
             push_allow: Vec::new(),
+            reply_allow: Vec::new(),
             outgoing_proxy: None,
             no_proxy: Vec::new(),
             smtp_url: None,

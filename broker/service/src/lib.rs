@@ -83,6 +83,7 @@ pub use messaging::dead_letters::RedriveRequest;
 pub use messaging::event::{Incoming, Options, Refused};
 pub use messaging::exits::reader::ExitCursor;
 pub use messaging::exits::{ExitList, ExitSelection};
+pub use messaging::feed::{Feed, FeedError, FeedMessage};
 pub use messaging::import::{ImportEntry, ImportResult, MessageState, ParkedState};
 pub use messaging::link::{BatchResult, Capacity, Pulled, SourceHistory, Stopped};
 pub use messaging::parked::{ParkedDiscard, ParkedList, ParkedRedrive, ParkedSelection};

@@ -12,6 +12,7 @@ pub(crate) mod dead_letters;
 mod erase;
 pub(crate) mod event;
 pub(crate) mod exits;
+pub(crate) mod feed;
 pub(crate) mod import;
 pub(crate) mod link;
 pub(crate) mod metrics;

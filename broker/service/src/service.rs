@@ -5,9 +5,9 @@ pub(crate) mod dry_run;
 use std::fmt;
 use std::sync::Arc;
 
-use millrace_model::catalog::{Link, ProjectRecord};
+use millrace_model::catalog::ProjectRecord;
 use millrace_model::{
-    Account, ClusterAdmin, Feature, NodeReports, ReplicatedLog, Router, Watch, limit,
+    Account, ClusterAdmin, Feature, Name, NodeReports, ReplicatedLog, Router, Watch, limit,
 };
 use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
@@ -152,10 +152,11 @@ impl Service {
         Ok(self.with(self.context.metered(request)))
     }
 
-    /// This service for one step of a link, which counts against its account's `bytes_per_second`.
+    /// This service for one step of the link or push with this full name, which counts against its
+    /// account's `bytes_per_second`.
     #[must_use]
-    pub fn for_link(&self, link: &Link) -> Self {
-        let account = link.name.account().unwrap_or_default();
+    pub fn for_job(&self, name: &Name) -> Self {
+        let account = name.account().unwrap_or_default();
         let job = self
             .parts
             .quotas

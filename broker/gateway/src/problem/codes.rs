@@ -213,7 +213,7 @@ pub const CODES: &[Code] = &[
     code(409, "erasure_too_broad", "An erasure selects more than a tenth of a topic's retained events.")
         .fix("Check the selection with `millrace erase --dry-run`. If it is right, add `--allow-broad`."),
     code(409, "events_not_stored", "A subscription runs from events that the topic would not retain.")
-        .fix("`detail` gives the reason. The topic needs `retention_bytes`, and events from another topic are not retained."),
+        .fix("`detail` gives the reason. The topic needs `retention_bytes`, and events from another topic are not retained. Deliver those to a queue with `push: {topic: …}` instead."),
     code(409, "groups_differ", "A topic of a transaction is in a different data group than its queue, or would be after a move.")
         .fix("Bring them into one group with `millrace cluster move`. Before a move, finish the open transactions that name topics."),
     code(409, "in_use", "The resource is in use by another resource.")
@@ -317,8 +317,8 @@ pub const CODES: &[Code] = &[
         .fix("Remove subscriptions that route the same events to the same topic by several paths."),
     code(422, "too_many_hops", "The subscription would make a chain of topics longer than allowed.")
         .fix("Subscribe the queue to a topic nearer to the start of the chain."),
-    code(422, "topic_cycle", "The subscription would create a cycle of topics.")
-        .fix("Check the subscriptions between the topics: an event must not return to a topic."),
+    code(422, "topic_cycle", "The subscription, push or dead-letter queue would create a cycle of topics.")
+        .fix("Check the subscriptions and pushes between the topics: an event must not return to a topic."),
     code(422, "unknown_group", "The data group does not exist.")
         .fix("`millrace cluster status` shows the groups."),
     code(422, "unknown_metric", "The series does not exist.")

@@ -245,7 +245,7 @@ impl Puller {
     ) -> Result<(usize, Option<Stopped>), ServiceError> {
         let worker = &*self.worker;
         let pulled = messages.iter().map(SourceMessage::pulled).collect();
-        let service = worker.service.for_link(&worker.link);
+        let service = worker.service.for_job(&worker.link.name);
         let result = service.messaging().store_pulled(&worker.link, pulled).await;
 
         // Even a failed attempt may have stored the messages, so a retry can find real duplicates.

@@ -34,6 +34,7 @@ impl CatalogState {
         audit_schedules(catalog, violations);
         super::changes::records::audit(catalog, violations);
         super::link::audit(catalog, violations);
+        super::feed::audit(catalog, violations);
         alarm::audit(catalog, violations);
         user::audit(catalog, violations);
         account::audit(catalog, violations);

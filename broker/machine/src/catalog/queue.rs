@@ -58,6 +58,7 @@ impl CatalogEdit<'_> {
         check_kind(&name, &config, before.as_deref())?;
         self.check_dead_letter_sources(&name, &config)?;
         self.check_dead_letter(&name, &config)?;
+        self.check_feed(&name, &config)?;
         let partition_count = config.partitions.unwrap_or(1);
         self.check_partitions(&name, &config, before.as_deref(), partition_count)?;
         self.check_moves(&config, before.as_deref())?;
@@ -80,6 +81,7 @@ impl CatalogEdit<'_> {
         self.push_queue_updates(&queue);
         self.write_queue(&queue);
         self.insert_queue(&queue, before.as_deref());
+        self.mark_fed_topic(&queue.settings.config);
         Ok(Outcome::Queue {
             queue,
             created: is_new,

@@ -108,6 +108,7 @@ impl CatalogEdit<'_> {
             return Ok(());
         }
         self.check_destinations(route, config)?;
+        self.check_subscription_loop(&route.topic.name, config)?;
         self.check_plugins(config.all_plugins())?;
         self.check_pinned_bytes(config.all_plugins(), before.map(OldStages::of_subscription))?;
         self.check_run(route, before, config)?;

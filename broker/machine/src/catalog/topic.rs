@@ -88,6 +88,7 @@ impl CatalogEdit<'_> {
             moving: old_topic.and_then(|topic| topic.moving),
             left: old_topic.map_or_else(Vec::new, |topic| topic.left.clone()),
             membership: self.next_membership(old_topic.and_then(|old| old.membership.as_ref())),
+            is_fed: old_topic.is_some_and(|topic| topic.is_fed),
             is_other_side: false,
         });
 
@@ -227,11 +228,12 @@ impl CatalogEdit<'_> {
         }
     }
 
-    /// Names a schedule, notifier or link that refers to `to`, for an error message.
+    /// Names a schedule, notifier, link or push that refers to `to`, for an error message.
     pub(super) fn named_resource_to(&self, to: DestinationRef<'_>) -> Option<String> {
         self.schedule_to(to)
             .or_else(|| self.notifier_to(to))
             .or_else(|| self.link_to(to))
+            .or_else(|| self.push_to(to))
     }
 
     /// Names a subscription of `topic` that blocks the deletion of `to`. There must be one.

@@ -198,6 +198,7 @@ impl Machine<dyn Tables> {
                 from,
                 limit,
             } => self.held_page(*holder, *from, *limit),
+            Query::HeldAt { queue, sequences } => self.held_at(*queue, sequences),
             Query::EventStates { topic, sequences } => {
                 let states = self.topics.event_states(&self.tables, *topic, sequences);
                 states.map(QueryResponse::EventStates)

@@ -45,6 +45,27 @@ impl Machine<dyn Tables> {
         Ok(QueryResponse::Held(HeldPage { messages, returned }))
     }
 
+    /// Returns those of these messages that a queue has. Omits any that a move has in transit.
+    pub(crate) fn held_at(&self, id: QueueId, sequences: &[u64]) -> Result<QueryResponse, Fault> {
+        let Some(queue) = self.queues.get(id) else {
+            return Ok(QueryResponse::Refused(self.missing_queue(id)));
+        };
+
+        let mut page = HeldPage::default();
+        for &sequence in sequences {
+            if let Ok(Some(entry)) = queue.find(&self.tables, sequence)? {
+                page.messages.push(HeldMessage {
+                    sequence,
+                    since: entry.enqueued_at,
+                    payload: entry.payload,
+                    origin: entry.origin,
+                    detail: entry.letter.and_then(|letter| letter.reason),
+                });
+            }
+        }
+        Ok(QueryResponse::Held(page))
+    }
+
     /// Refuses a queue that is not in this group, or whose messages are still arriving.
     fn refusal_unless_whole(&self, id: QueueId) -> Option<Refusal> {
         let Some(queue) = self.queues.get(id) else {

@@ -254,7 +254,8 @@ impl Salvage<'_> {
             partitions: parent.map(|parent| parent.partition_count() + 1),
             ..settings.config.clone()
         };
-        if !keeps_name {
+        let fed_topic = config.fed_topic();
+        if !keeps_name || fed_topic.is_some_and(|topic| !catalog.topics.contains_key(topic)) {
             config.push = None;
         }
 

@@ -223,6 +223,8 @@ pub enum Feature {
     BuiltInNotifiers,
     /// A table records the name of its key, and an account can limit the bytes of its lookups.
     TableShapes,
+    /// A push can publish to a topic, which records that. No write may close a loop through it.
+    Feeds,
 }
 
 impl Feature {
@@ -247,7 +249,8 @@ impl Feature {
             | Self::Scrubs
             | Self::FieldChanges
             | Self::BuiltInNotifiers
-            | Self::TableShapes => FormatVersion(7),
+            | Self::TableShapes
+            | Self::Feeds => FormatVersion(7),
             // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Catalog;
 use crate::QueueConfig;
 use crate::base::id::QueueId;
+use crate::base::name::Name;
 use crate::config::routing::DestinationRef;
 use crate::rollout::change::{MemberName, Rules};
 
@@ -17,15 +18,21 @@ pub struct Arrival {
     pub delay_seconds: u64,
     /// The endpoint, if the queue pushes.
     pub push_url: Option<String>,
+    /// The topic that the queue feeds, as its account names it.
+    #[serde(default)]
+    pub push_topic: Option<Name>,
 }
 
 impl Arrival {
     /// That of a queue with this configuration.
     #[must_use]
     pub fn of(config: &QueueConfig) -> Self {
+        let request = config.push.as_ref().filter(|push| push.topic.is_none());
+        let shorten = |topic: &Name| topic.short(topic.account().unwrap_or_default());
         Self {
             delay_seconds: config.delay_seconds,
-            push_url: config.push.as_ref().map(|push| push.url.clone()),
+            push_url: request.map(|push| push.url.clone()),
+            push_topic: config.fed_topic().map(shorten),
         }
     }
 
@@ -38,6 +45,10 @@ impl Arrival {
         }
         if self.push_url != other.push_url {
             names.push("push.url");
+        }
+        if self.push_topic != other.push_topic {
+            let is_relay = self.push_url.is_none() && other.push_url.is_none();
+            names.push(if is_relay { "push.topic" } else { "push.reply" });
         }
         names
     }

@@ -19,6 +19,8 @@ pub struct Uses {
     visitors: Ties,
     /// The topics that lead to this topic.
     topics: Ties,
+    /// The queues whose pushes publish to this topic.
+    feeds: Ties,
     /// The number of subscriptions and topics that use each plugin version.
     plugins: SharedMap<(Name, String), u64>,
     /// The number of stages that pin each lookup version.
@@ -125,6 +127,9 @@ impl Uses {
         if let Some(dead_letter) = &config.dead_letter {
             self.sources.add(&dead_letter.queue, name);
         }
+        if let Some(topic) = config.fed_topic() {
+            self.feeds.add(topic, name);
+        }
         if config.is_tended() {
             add(&mut self.tended, name.clone());
         }
@@ -141,6 +146,9 @@ impl Uses {
     pub fn remove_queue(&mut self, name: &Name, config: &QueueConfig) {
         if let Some(dead_letter) = &config.dead_letter {
             self.sources.remove(&dead_letter.queue, name);
+        }
+        if let Some(topic) = config.fed_topic() {
+            self.feeds.remove(topic, name);
         }
         if config.is_tended() {
             remove(&mut self.tended, name);
@@ -197,6 +205,17 @@ impl Uses {
     /// The topics with subscriptions that lead to a topic, by name.
     pub fn leading_to(&self, topic: &Name) -> impl Iterator<Item = &Name> {
         self.topics.of(topic)
+    }
+
+    /// The queues whose pushes publish to a topic, by name.
+    pub fn queues_feeding(&self, topic: &Name) -> impl Iterator<Item = &Name> {
+        self.feeds.of(topic)
+    }
+
+    /// Whether any queue feeds a topic.
+    #[must_use]
+    pub fn has_feeds(&self) -> bool {
+        !self.feeds.0.is_empty()
     }
 
     /// Whether a subscription or a topic uses a version of a plugin.

@@ -1,6 +1,7 @@
-//! Push: the delivery of a queue's messages to an HTTP endpoint.
+//! Push: the delivery of a queue's messages to an HTTP endpoint or a topic.
 
 mod credential;
+mod feed;
 mod headers;
 pub mod oauth;
 #[cfg(test)]
@@ -16,8 +17,10 @@ use utoipa::openapi::schema::{ObjectBuilder, Type};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
+use crate::base::name::Name;
 use crate::problem::{Problem, out_of_range};
 use crate::{base::digest, limit};
+pub use feed::{Reply, TOPIC_BLOCKED, UNPUBLISHABLE};
 pub use headers::Headers;
 use oauth::PushOAuth;
 
@@ -25,9 +28,18 @@ use oauth::PushOAuth;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Push {
-    /// The endpoint: an `http` or `https` URL.
-    #[schema(max_length = 2_048)]
+    /// The endpoint: an `http` or `https` URL. With `topic` it is empty, and can be omitted.
+    #[schema(max_length = 2_048, required = true)]
+    #[serde(default)]
     pub url: String,
+    /// Publishes each message to this topic, instead of posting it to an endpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub topic: Option<Name>,
+    /// Publishes each response of the endpoint, together with its request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub reply: Option<Reply>,
     /// Format of the requests.
     #[serde(default)]
     pub format: PushFormat,
@@ -133,6 +145,8 @@ impl Push {
     pub fn new(url: String) -> Self {
         Self {
             url,
+            topic: None,
+            reply: None,
             format: PushFormat::default(),
             max_in_flight: in_flight(),
             max_per_second: None,
@@ -182,6 +196,11 @@ impl Push {
         ];
         let mut problems: Vec<_> = out_of_range(ranges).collect();
 
+        if self.topic.is_some() {
+            problems.extend(self.relay_problem());
+            return problems;
+        }
+
         if !is_endpoint(&self.url) {
             problems.push(Problem::new("/push/url", "invalid_url", NO_ENDPOINT));
         }
@@ -190,6 +209,7 @@ impl Push {
         problems.extend(self.ca_problem());
         problems.extend(self.oauth_problems());
         problems.extend(self.reject_statuses_problem());
+        problems.extend(self.reply_problem());
         problems
     }
 
@@ -245,7 +265,8 @@ impl Push {
         problems
     }
 
-    /// Identifies the server that gets the requests, by scheme, host, port and `ca`.
+    /// Identifies the server that gets the requests, by scheme, host, port and `ca`. With a reply,
+    /// it also identifies who reads the responses.
     fn server(&self) -> String {
         let (scheme, rest) = self.url.split_once("://").unwrap_or_default();
         let authority = rest.split(['/', '?']).next().unwrap_or_default();
@@ -255,7 +276,8 @@ impl Push {
 
         let ca = self.ca.as_deref().unwrap_or_default();
         let ca: String = ca.split_whitespace().collect();
-        digest::of(format!("{scheme} {authority} {ca}").as_bytes()).to_string()
+        let reader = self.response_reader().unwrap_or_default();
+        digest::of(format!("{scheme} {authority} {ca}{reader}").as_bytes()).to_string()
     }
 
     /// Turns the header values and the client secret of a request into their stored form, for the
@@ -288,8 +310,13 @@ impl Push {
     /// The problems of credentials that would be missing if this push replaced `before`.
     #[must_use]
     pub fn missing_credentials(&self, before: Option<&Self>) -> Vec<Problem> {
+        if self.topic.is_some() {
+            return Vec::new();
+        }
+
         let mut problems = self.merged_headers(before).missing_values(&self.server());
         problems.extend(self.oauth_conflict(before));
+        problems.extend(self.inherited_secrets_problem(before));
         problems
     }
 
@@ -307,6 +334,14 @@ impl Push {
     /// another server.
     #[must_use]
     pub fn with_secrets_of(mut self, before: Option<&Self>) -> Self {
+        if self.topic.is_some() {
+            return Self {
+                secrets: None,
+                headers: None,
+                ..self
+            };
+        }
+
         if self.secrets.is_none() {
             self.secrets = before.and_then(|before| before.secrets.clone());
         }

@@ -136,7 +136,7 @@ pub struct QueueConfig {
     /// Makes this a transaction queue, in which transactions wait for a commit or rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transactions: Option<Transactions>,
-    /// The endpoint to which the queue pushes its messages.
+    /// The endpoint or topic to which the queue pushes its messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push: Option<Box<Push>>,
     /// Spreads the queue over this many data groups. Can be raised, but not lowered. Default: 1.
@@ -245,6 +245,12 @@ impl QueueConfig {
     #[must_use]
     pub fn is_tended(&self) -> bool {
         self.push.is_some() || self.idle_seconds.is_some()
+    }
+
+    /// The topic to which its push publishes.
+    #[must_use]
+    pub fn fed_topic(&self) -> Option<&Name> {
+        self.push.as_ref()?.fed_topic()
     }
 
     /// The first flow control setting that is in use, as a JSON Pointer.

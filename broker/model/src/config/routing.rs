@@ -111,7 +111,7 @@ impl Destinations {
 }
 
 /// A borrowed [`Destination`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DestinationRef<'a> {
     /// A queue.
     Queue(&'a Name),

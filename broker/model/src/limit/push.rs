@@ -44,3 +44,12 @@ pub const WEBHOOK_TEXT_BYTES_MAX: usize = 256;
 
 /// How far the signed time of an incoming webhook may be from the node's clock, in seconds.
 pub const WEBHOOK_AGE_SECONDS_MAX: u64 = 300;
+
+/// Largest response that a push publishes, in bytes, before and after decompression.
+pub const REPLY_BYTES_MAX: usize = super::EVENT_BYTES_MAX;
+
+/// Most bytes that one node holds for responses that are too large for a request's own buffer.
+pub const REPLY_BYTES_IN_FLIGHT_MAX: usize = 256 * 1024 * 1024;
+
+/// Least time for which a topic knows that a pushed message has its event, in seconds.
+pub const FEED_WINDOW_SECONDS_MIN: u64 = 3_600;

@@ -252,6 +252,13 @@ pub enum Query {
         /// Their sequences, in order.
         sequences: Vec<u64>,
     },
+    /// Those of these messages that a queue still has. Needs [`crate::Feature::Feeds`].
+    HeldAt {
+        /// The queue or partition.
+        queue: QueueId,
+        /// Their sequences.
+        sequences: Vec<u64>,
+    },
 }
 
 /// All that a topic has recorded of an event.

@@ -245,6 +245,8 @@ pub enum LeftReason {
     Untraced,
     /// A stateful plugin may have kept more selected events than one erasure can follow by id.
     TooManyHeld,
-    /// Messages were redriven or rewound during each search of the queues.
+    /// Messages were redriven, rewound or published by a push during each search.
     Unsettled,
+    /// The queue's push may have been publishing an erased message. A repeat finds that event.
+    Pushing,
 }

@@ -142,6 +142,12 @@ impl Names for QueueConfig {
         if let Some(rule) = &mut self.dead_letter {
             change(Role::Own, &mut rule.queue);
         }
+        if let Some(push) = &mut self.push {
+            let reply_topic = push.reply.as_mut().map(|reply| &mut reply.topic);
+            for topic in push.topic.iter_mut().chain(reply_topic) {
+                change(Role::Own, topic);
+            }
+        }
     }
 }
 

@@ -194,6 +194,9 @@ impl PushQueue {
             None => parcel.body.clone(),
         };
         let first = parcel.messages.first()?;
+        if self.is_answered(first).await {
+            return Some(PushResult::Taken);
+        }
         let headers = self.credential_headers().await?;
         let has_credentials = !headers.is_empty();
 
@@ -205,11 +208,14 @@ impl PushQueue {
         let status = head.map(Response::status);
         let retry_after = head.and_then(|head| answer::retry_after(head.status(), head.headers()));
         let excuse = request.end(status, retry_after);
+        let attempt = self.attempt(&parcel.messages);
         let (verdict, text) = match response {
+            Ok(response) if self.publishes(&response) => {
+                return Box::pin(self.reply(first, response, began, attempt)).await;
+            }
             Ok(response) => {
                 answer::read(response, has_credentials, &self.push.reject_statuses).await
             }
-
             Err(reason) => (PushResult::Silent(reason.clone()), reason),
         };
 
@@ -217,7 +223,6 @@ impl PushQueue {
         self.record_request(began, first, status, text);
         self.shared.metrics.count(&verdict, took);
 
-        let attempt = self.attempt(&parcel.messages);
         if let Some(Excuse { pause }) = excuse
             && !self.allows_one_request()
             && matches!(verdict, PushResult::Refused { .. })
@@ -262,7 +267,7 @@ impl PushQueue {
         Some(response)
     }
 
-    fn record_request(
+    pub(super) fn record_request(
         &self,
         began: Instant,
         first: &LeasedEvent,
@@ -343,7 +348,7 @@ impl PushQueue {
     }
 
     /// Updates the health of the endpoint, and pauses the queue after 410 Gone.
-    async fn update_health(&self, verdict: &PushResult, attempt: Attempt) {
+    pub(super) async fn update_health(&self, verdict: &PushResult, attempt: Attempt) {
         let queue = &self.queue.name;
         match verdict {
             PushResult::Taken if self.health.succeeded() => {
@@ -387,6 +392,24 @@ impl PushQueue {
         verdict: Option<&PushResult>,
         done: &mpsc::Sender<Done>,
     ) {
+        match verdict {
+            None => self.rotation.lock().returned(receipt),
+            // A batch can keep its request slot for further posts.
+            Some(PushResult::Taken)
+                if self.push.format != PushFormat::Batch && self.accepted.offer(receipt) =>
+            {
+                return;
+            }
+            Some(_) => {}
+        }
+
+        // The settler outlives all senders.
+        let settling = self.settling(receipt, verdict);
+        let _ = done.send(Done { receipt, settling }).await;
+    }
+
+    /// Decides what a verdict means for a message.
+    pub(super) fn settling(&self, receipt: Receipt, verdict: Option<&PushResult>) -> SettleAction {
         let fail = |reason: &String, retry_after: Option<Duration>| {
             let requested_seconds = retry_after.map_or(0, |pause| pause.as_secs());
             SettleAction::Fail {
@@ -397,17 +420,8 @@ impl PushQueue {
             }
         };
 
-        let settling = match verdict {
-            None => {
-                self.rotation.lock().returned(receipt);
-                SettleAction::Return
-            }
-            // A batch can keep its request slot for further posts.
-            Some(PushResult::Taken)
-                if self.push.format != PushFormat::Batch && self.accepted.offer(receipt) =>
-            {
-                return;
-            }
+        match verdict {
+            None => SettleAction::Return,
             Some(PushResult::Taken) => SettleAction::Succeed,
             Some(PushResult::Rejected(reason)) => SettleAction::Reject(Some(reason.clone())),
             Some(PushResult::Gone) => SettleAction::nack(Some(0)),
@@ -417,10 +431,7 @@ impl PushQueue {
                 retry_after,
                 ..
             }) => fail(reason, *retry_after),
-        };
-
-        // The settler outlives all senders.
-        let _ = done.send(Done { receipt, settling }).await;
+        }
     }
 
     /// How long a message rests after `tries` failed attempts.

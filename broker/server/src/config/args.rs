@@ -120,6 +120,13 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "NETWORKS", value_delimiter = ',', setting())]
     pub(crate) push_allow: Option<Vec<IpNet>>,
 
+    /// Private networks whose responses a push may publish with `reply` [default: none]
+    ///
+    /// Comma-separated. They must be in --push-allow too. Anyone who can create a queue and a topic
+    /// can read what servers in these networks respond.
+    #[arg(long, value_name = "NETWORKS", value_delimiter = ',', setting())]
+    pub(crate) reply_allow: Option<Vec<IpNet>>,
+
     /// HTTP proxy for outgoing requests, as http://HOST:PORT, or `env` [default: none]
     ///
     /// Used for pushes, webhook and Slack notifiers, identity provider keys, and traces. `env` uses

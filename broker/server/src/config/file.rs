@@ -62,7 +62,7 @@ fn normalize(key: &str, value: &mut Value) -> Result<(), String> {
             let members = members.ok_or("each member must be a string, such as \"1=HOST:PORT\"")?;
             members.join(",").into()
         }
-        ("cors_origins" | "push_allow" | "no_proxy", Value::String(_, list)) => {
+        ("cors_origins" | "push_allow" | "reply_allow" | "no_proxy", Value::String(_, list)) => {
             let items = list
                 .split(',')
                 .map(str::trim)

@@ -27,6 +27,7 @@ impl Config {
         }
         Ok(Outgoing {
             allowed: self.push_allow.clone(),
+            readable: self.reply_allow.clone(),
             proxy: self.proxy()?,
             public_url: self.public_url.clone(),
         })

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ipnet::IpNet;
 use millrace_cluster::SharedSettings;
 use millrace_trust::text;
 
@@ -14,7 +15,8 @@ struct Settings {
     shared_secrets: Option<PathBuf>,
     identity_providers: Option<PathBuf>,
     plugin_keys: Option<PathBuf>,
-    push_allow: Vec<String>,
+    push_allow: Vec<IpNet>,
+    reply_allow: Vec<IpNet>,
 }
 
 pub(super) fn of(config: &Config) -> Arc<dyn SharedSettings> {
@@ -22,16 +24,13 @@ pub(super) fn of(config: &Config) -> Arc<dyn SharedSettings> {
         shared_secrets: config.shared_secrets.clone(),
         identity_providers: config.identity_providers.clone(),
         plugin_keys: config.plugin_keys.clone(),
-        push_allow: config.push_allow.iter().map(ToString::to_string).collect(),
+        push_allow: config.push_allow.clone(),
+        reply_allow: config.reply_allow.clone(),
     })
 }
 
 impl SharedSettings for Settings {
     fn values(&self) -> Vec<(&'static str, Vec<String>)> {
-        let mut networks = self.push_allow.clone();
-        networks.sort();
-        networks.dedup();
-
         vec![
             ("--shared-secrets", lines(self.shared_secrets.as_deref())),
             (
@@ -39,9 +38,18 @@ impl SharedSettings for Settings {
                 content(self.identity_providers.as_deref()),
             ),
             ("--plugin-keys", content(self.plugin_keys.as_deref())),
-            ("--push-allow", joined(&networks)),
+            ("--push-allow", networks(&self.push_allow)),
+            ("--reply-allow", networks(&self.reply_allow)),
         ]
     }
+}
+
+/// Returns networks as a single value, whatever their order.
+fn networks(list: &[IpNet]) -> Vec<String> {
+    let mut texts = Vec::from_iter(list.iter().map(ToString::to_string));
+    texts.sort();
+    texts.dedup();
+    joined(&texts)
 }
 
 /// Joins the parts to a single value. Without parts, there is no value.

@@ -48,10 +48,15 @@ impl CatalogApi<'_> {
         }
 
         // A push acknowledges the messages that its endpoint accepts.
-        let endpoint = |config: &QueueConfig| config.push.as_ref().map(|push| push.url.clone());
-        if after.push.is_some() && before.and_then(endpoint) != endpoint(after) {
+        if after.push.is_some() && before.and_then(push_target) != push_target(after) {
             self.auth()
                 .check_not_denied(principal, Action::Ack, queue)?;
+            if let Some(topic) = after.fed_topic() {
+                let topic = Resource::Topic(topic.as_str());
+                self.auth()
+                    .authorize(principal, Action::Publish, topic)
+                    .await?;
+            }
         }
 
         // A new queue has no messages yet that could be diverted or dropped.
@@ -246,6 +251,12 @@ impl CatalogApi<'_> {
         self.auth()
             .check_not_denied(principal, Action::Purge, Resource::Queue(queue.as_str()))
     }
+}
+
+/// Returns the endpoint of a push, and the topic that it feeds.
+fn push_target(config: &QueueConfig) -> Option<(&str, Option<&Name>)> {
+    let push = config.push.as_ref()?;
+    Some((&push.url, push.fed_topic()))
 }
 
 /// Returns whether a topic could reject events that it accepts now.

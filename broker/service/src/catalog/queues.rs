@@ -261,6 +261,9 @@ fn check_push(catalog: &Catalog, name: &Name, push: &mut Push) -> Result<(), Ser
             return Err(ServiceError::problem("/push", "upgrade_first", detail));
         }
     }
+    if push.fed_topic().is_some() {
+        check_feature(catalog, Feature::Feeds, "`topic` or `reply` of a push")?;
+    }
     if push.oauth.is_some() {
         check_feature(catalog, Feature::PushOAuth, "`oauth` of a push")?;
     }

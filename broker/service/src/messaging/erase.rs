@@ -2,13 +2,15 @@
 //!
 //! An erasure is a series of requests, and the broker keeps nothing between them. It takes the
 //! stages of `position` in order, at the places that `places` lists with the caller's rights.
-//! `topics` erases the events first, so that no further message is made from them. `messages` then
-//! deletes by content and by origin, and `data` searches what cannot be deleted by event.
+//! `topics` erases the events first, so that no further message is made from them, and `fed` adds
+//! those that pushes have published. `messages` then deletes by content and by origin, and `data`
+//! searches what cannot be deleted by event.
 //!
 //! The erased positions of a topic are the record of what is left to do. So any later erasure
 //! finishes an interrupted one, without knowing its selection.
 
 mod data;
+mod fed;
 mod messages;
 mod places;
 mod position;
@@ -98,12 +100,14 @@ impl Erasure<'_> {
                 Ok(Progress::Done) => {
                     let finished = stage.clone();
                     let has_searched = matches!(finished, Stage::Search(_));
+                    let has_followed = matches!(finished, Stage::Follow(_));
 
                     // A search can add states to look at, and places in other accounts.
                     let Position {
                         foreign, held_ids, ..
                     } = &self.position;
-                    if has_searched && !(foreign.is_empty() && held_ids.is_empty()) {
+                    if has_followed || has_searched && !(foreign.is_empty() && held_ids.is_empty())
+                    {
                         stages = self.stages();
                     }
 
@@ -136,6 +140,8 @@ impl Erasure<'_> {
     ) -> Result<Progress, ServiceError> {
         let Some(place) = place else {
             return match stage {
+                Stage::EndFollow => Ok(self.end_follow()),
+                Stage::EndPass => Ok(self.end_pass(stages)),
                 Stage::BeginRound => self.begin_round(stages).await,
                 Stage::EndRound => self.end_round(stages).await,
                 _ => self.await_deliveries().await,
@@ -144,6 +150,7 @@ impl Erasure<'_> {
 
         match stage {
             Stage::Search(_) => self.search_topic(place).await,
+            Stage::Follow(_) => self.follow_pushes(place).await,
             Stage::EraseEvents(_) => self.erase_events(place).await,
             Stage::State(id) | Stage::Timers(id) => self.search_state(place, *id).await,
             Stage::Parked(holder) | Stage::Queues(_, QueueStage::Holder(_, holder)) => {

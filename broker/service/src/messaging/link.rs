@@ -46,11 +46,16 @@ impl Stopped {
     /// whole request give the same errors, so this is certain only for the first event of a batch.
     #[must_use]
     pub fn is_permanent(&self) -> bool {
-        !matches!(self.error.code(), "deferred_by_plugin" | "admission_failed")
+        !self.is_plugin_failure()
             && matches!(
                 self.error,
                 ServiceError::Problem(_) | ServiceError::Problems(_) | ServiceError::Rejected(_)
             )
+    }
+
+    /// Returns whether a plugin has failed on the event, and may not fail next time.
+    pub(super) fn is_plugin_failure(&self) -> bool {
+        matches!(self.error.code(), "deferred_by_plugin" | "admission_failed")
     }
 }
 
@@ -105,8 +110,9 @@ impl Messaging<'_> {
         Ok(sum)
     }
 
-    /// Publishes or sends a link's events in order, and stops at the first that is refused.
-    async fn store_linked(
+    /// Publishes or sends the events of a link or a push in order, and stops at the first that is
+    /// refused.
+    pub(super) async fn store_linked(
         self,
         to: DestinationRef<'_>,
         events: Vec<Result<Event, Refused>>,

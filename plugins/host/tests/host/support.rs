@@ -337,6 +337,7 @@ fn new_route(topic: &str, number: u32) -> TopicRoute {
     let config = serde_json::from_value(json!({})).unwrap();
     let topic = Topic {
         membership: None,
+        is_fed: false,
         is_other_side: false,
         moving: None,
         left: Vec::new(),

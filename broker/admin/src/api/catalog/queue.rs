@@ -13,7 +13,7 @@ use millrace_gateway::problem::Failure;
 use millrace_model::catalog::Queue;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::{Name, QueueConfig};
-use millrace_service::{Precondition, Ranking, Span};
+use millrace_service::{Precondition, Ranking, ServiceError, Span};
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::usage::Counters;
@@ -43,6 +43,16 @@ impl Kind for QueueConfig {
     }
 }
 
+/// Refuses a push that lacks `url`. An empty one is reported as invalid, with the other problems.
+fn check_has_url(body: &[u8]) -> Result<(), ServiceError> {
+    let fields: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    if fields.pointer("/push/url").is_some() {
+        return Ok(());
+    }
+    let detail = "missing field `url`: a push needs an endpoint, or a `topic`";
+    Err(ServiceError::problem("/push/url", "missing_field", detail))
+}
+
 impl Endpoint for Queue {
     const COLLECTION: &'static str = "queues";
     const LIST_PARAMS: Option<&'static [Param]> = Some(&ranked_page(Ranking::QUEUE_ORDERS));
@@ -56,6 +66,9 @@ impl Endpoint for Queue {
         let mut config: QueueConfig = json::parse_config(&body, name, &QueueConfig::read_only())?;
         json::deprecated::check_fifo(&body)?;
         if let Some(push) = &mut config.push {
+            if push.url.is_empty() && push.topic.is_none() {
+                check_has_url(&body)?;
+            }
             prepare_push(call.service(), push)?;
         }
         Ok(config)

@@ -156,8 +156,8 @@ impl Headers {
 
             let detail = match value {
                 Credential::Stored(_) => {
-                    "the stored value is for another scheme, host, port or `ca`: provide the \
-                     value again, or remove the header"
+                    "the stored value is for another scheme, host, port or `ca`, or for another \
+                     `reply` or its URL: provide the value again, or remove the header"
                 }
                 _ => "no value is stored for this header: provide one, or remove the header",
             };

@@ -235,8 +235,8 @@ impl Push {
         if secret.is_for(&self.oauth_servers()) {
             return None;
         }
-        let detail =
-            "the stored secret is for another token URL, push URL or `ca`: provide it again";
+        let detail = "the stored secret is for another token URL, push URL or `ca`, or for another \
+                      `reply`: provide it again";
         Some(Problem::new(CLIENT_SECRET, "invalid_value", detail))
     }
 

@@ -141,12 +141,15 @@ impl QueueConfig {
     /// outcome only the transaction rules may decide.
     fn conflict(&self) -> Option<Problem> {
         self.transactions?;
+        let push = self.push.as_deref();
         let settings = [
             ("/kind", self.kind != QueueKind::Standard),
             ("/dead_letter", self.dead_letter.is_some()),
             ("/content_deduplication", self.content_deduplication),
             ("/overflow", self.overflow != Overflow::Refuse),
             ("/ttl_seconds", self.ttl_seconds.is_some()),
+            ("/push/topic", push.is_some_and(|push| push.topic.is_some())),
+            ("/push/reply", push.is_some_and(|push| push.reply.is_some())),
         ];
         let (pointer, _) = settings.into_iter().find(|(_, is_set)| *is_set)?;
         let detail = "a queue with `transactions` cannot have this setting: use two queues";

@@ -41,7 +41,8 @@ enum Part {
 
 impl Holder {
     /// `scope` is the account whose view of the catalog has the queue, by its short name.
-    pub(crate) fn of(queue: &Queue, scope: Account) -> Self {
+    #[must_use]
+    pub fn of(queue: &Queue, scope: Account) -> Self {
         Self {
             account: queue.name.account().unwrap_or(scope),
             part: Part::Queue(queue.id),

@@ -20,10 +20,10 @@ use crate::messaging::scan::{PAGE_ENTRIES, RETRIES_MAX};
 use crate::messaging::transactions::held_events;
 
 /// The maximum number of passes over the queues.
-const ROUNDS_MAX: u32 = 3;
+pub(super) const ROUNDS_MAX: u32 = 3;
 
 /// The topics whose events a request follows.
-type Sources = BTreeMap<TopicId, Arc<Topic>>;
+pub(super) type Sources = BTreeMap<TopicId, Arc<Topic>>;
 
 /// The messages that one command erases.
 #[derive(Default)]
@@ -162,18 +162,14 @@ impl Erasure<'_> {
         Ok(page.map_err(as_move)?)
     }
 
-    /// Returns the states of the events in `sources` from which the messages were made.
-    async fn origin_states(
+    /// Returns the states of those events that belong to `sources`.
+    pub(super) async fn origin_states(
         &self,
-        page: &Page,
+        origins: &[Origin],
         sources: &Sources,
     ) -> Result<BTreeMap<Origin, EventState>, ServiceError> {
         let mut by_topic = BTreeMap::<_, BTreeSet<u64>>::new();
-        for origin in page
-            .messages
-            .iter()
-            .filter_map(|(message, _)| message.origin)
-        {
+        for origin in origins {
             by_topic
                 .entry(origin.topic)
                 .or_default()
@@ -210,7 +206,13 @@ impl Erasure<'_> {
         sources: &Sources,
         batch: &mut Batch,
     ) -> Result<(), ServiceError> {
-        let states = self.origin_states(page, sources).await?;
+        let origins = Vec::from_iter(
+            page.messages
+                .iter()
+                .filter_map(|(message, _)| message.origin),
+        );
+        let mut states = self.origin_states(&origins, sources).await?;
+        self.add_fed_states(&origins, sources, &mut states).await?;
         self.step.scanned += page.messages.len() as u64;
         if place.is_selected && !place.is_readable() {
             self.step
@@ -226,7 +228,8 @@ impl Erasure<'_> {
             let is_derived = source.is_some_and(|(origin, state)| {
                 state == EventState::Erased || self.position.selects(origin)
             });
-            let finding = self.examine_message(place, message, event, source.is_some());
+            let has_source = source.is_some_and(|(origin, _)| sources.contains_key(&origin.topic));
+            let finding = self.examine_message(place, message, event, has_source);
             let sequence = Some(message.sequence);
 
             let reason = match (place.access, finding) {
@@ -241,8 +244,9 @@ impl Erasure<'_> {
                     batch.matching += u64::from(finding == Finding::Selected);
                     if let Some((origin, EventState::Retained)) = source
                         && !is_derived
+                        && let Some(topic) = sources.get(&origin.topic)
                     {
-                        self.leave_source(&sources[&origin.topic], origin);
+                        self.leave_source(topic, origin);
                     }
                     continue;
                 }
@@ -307,7 +311,7 @@ impl Erasure<'_> {
     }
 
     /// Reports an event from which a redo, resend or replay could make an erased message again.
-    fn leave_source(&mut self, topic: &Topic, origin: Origin) {
+    pub(super) fn leave_source(&mut self, topic: &Topic, origin: Origin) {
         let auth = self.messaging.auth();
         let resource = crate::auth::access::Resource::Topic(topic.name.as_str());
         let is_visible = auth.may_get(self.principal, resource);
@@ -339,6 +343,7 @@ impl Erasure<'_> {
             let erase = EraseMessages { holder, messages };
             let outcome = self.messaging.context.commit_bare(place.group()?, erase);
             erased = outcome.await?.map_err(as_move)?;
+            self.note_pushing(place, holder, erased);
         }
 
         let matching = matching.min(erased);

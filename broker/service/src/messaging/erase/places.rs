@@ -14,7 +14,7 @@ use crate::base::lookup;
 use crate::context::locate;
 use crate::{Messaging, Principal, ServiceError};
 
-type Stages = BTreeMap<Stage, Option<Place>>;
+pub(super) type Stages = BTreeMap<Stage, Option<Place>>;
 
 /// A topic, a subscription's list or state, a partition of a queue, or a version of a lookup.
 #[derive(Clone)]
@@ -60,7 +60,7 @@ impl Place {
         }
     }
 
-    fn of_topic(route: &TopicRoute) -> Self {
+    pub(super) fn of_topic(route: &TopicRoute) -> Self {
         let topic = &route.topic;
         Self::new(
             PlaceKind::Topic,
@@ -202,6 +202,7 @@ impl Erasure<'_> {
             self.add_topic(&mut stages, route);
         }
         self.add_feeders(&mut stages);
+        self.add_fed_topics(&mut stages);
 
         let depths = depths(&self.catalog);
         let reached = self
@@ -229,7 +230,7 @@ impl Erasure<'_> {
     }
 
     /// Whether the request selects in any topic.
-    fn follows_events(&self) -> bool {
+    pub(super) fn follows_events(&self) -> bool {
         self.request.is_account_wide() || !self.request.topics.is_empty()
     }
 
@@ -243,7 +244,7 @@ impl Erasure<'_> {
     }
 
     /// Adds the caller's rights to a place with events or messages.
-    fn for_erasing(&self, mut place: Place, is_selected: bool) -> Place {
+    pub(super) fn for_erasing(&self, mut place: Place, is_selected: bool) -> Place {
         if may_erase(self.messaging, self.principal, place.resource()) {
             place.access = Access::Erase;
         }
@@ -284,7 +285,9 @@ impl Erasure<'_> {
 
             let has_texts =
                 !self.selection.mentions.is_empty() || !self.position.held_ids.is_empty();
-            if is_selected && subscription.is_asynchronous() && has_texts {
+            let fed = self.position.fed.get(&route.topic.id);
+            let has_events = is_selected || fed.is_some_and(|fed| fed.is_reached);
+            if has_events && subscription.is_asynchronous() && has_texts {
                 let state = self.for_reading(place(PlaceKind::State), Action::Peek);
                 let timers = self.for_reading(place(PlaceKind::Timer), Action::Peek);
                 stages.insert(Stage::State(id), Some(state));
@@ -440,7 +443,7 @@ fn add_queue(stages: &mut Stages, queue: &Queue, depth: u32, place: &Place) {
 }
 
 /// Returns a queue, its dead-letter queue, and so on. The catalog allows no cycle.
-fn dead_letter_chain<'c>(
+pub(super) fn dead_letter_chain<'c>(
     catalog: &'c Catalog,
     queue: &'c Queue,
 ) -> impl Iterator<Item = &'c Queue> {

@@ -19,6 +19,10 @@ pub(super) enum Stage {
     Start,
     /// All topics are searched before anything is deleted, so that a refusal changes nothing.
     Search(TopicId),
+    /// Searches a topic that a queue has fed for the events that were made from selected ones.
+    Follow(TopicId),
+    /// Repeats that if it has found events which an earlier search could not follow yet.
+    EndFollow,
     EraseEvents(TopicId),
     State(SubscriptionId),
     Timers(SubscriptionId),
@@ -33,6 +37,8 @@ pub(super) enum Stage {
     /// The digest, name and version of a lookup.
     Lookup(String, String, String),
     Schedule(String),
+    /// Goes back to follow what pushes have published meanwhile.
+    EndPass,
     End,
 }
 
@@ -64,6 +70,26 @@ pub(super) struct Position {
     pub(super) rounds: u32,
     /// The depth of each partition, and its count of returned messages, when this pass began.
     pub(super) marks: BTreeMap<QueueId, (u32, u64)>,
+    /// The search of each topic that a queue has fed.
+    pub(super) fed: BTreeMap<TopicId, FedTopic>,
+    /// The events from which selected events of these topics were made.
+    pub(super) fed_from: BTreeSet<Origin>,
+    /// Whether one of these topics must be searched again.
+    pub(super) must_follow_again: bool,
+    /// How often the erasure has gone back to them from its end.
+    pub(super) passes: u32,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct FedTopic {
+    /// The first sequence that has yet to be examined; 0 at the start.
+    pub(super) from: u64,
+    /// The topics from which its examined events were made.
+    pub(super) sources: BTreeSet<TopicId>,
+    /// Its events that are selected only because of their origin.
+    pub(super) derived: BTreeSet<u64>,
+    /// Whether it has or had events that the erasure follows.
+    pub(super) is_reached: bool,
 }
 
 impl Position {

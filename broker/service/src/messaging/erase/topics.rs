@@ -97,7 +97,7 @@ impl Erasure<'_> {
         Ok(Progress::Unfinished)
     }
 
-    fn stateful_subscriptions(&self, topic: &Topic) -> Vec<Place> {
+    pub(super) fn stateful_subscriptions(&self, topic: &Topic) -> Vec<Place> {
         let route = &self.catalog.topics[&topic.name];
         let stateful = route.asynchronous_subscriptions().filter(|subscription| {
             let config = &subscription.settings.config;
@@ -112,7 +112,7 @@ impl Erasure<'_> {
 
     /// Reports that only mentions find what these subscriptions have made of the events. Erased
     /// events count too, so that a repeat says the same.
-    fn note_untraced_outputs(&mut self, stateful: &[Place]) {
+    pub(super) fn note_untraced_outputs(&mut self, stateful: &[Place]) {
         if self.selection.is_by_sequence() {
             return;
         }
@@ -123,7 +123,7 @@ impl Erasure<'_> {
     }
 
     /// Notes the id of an event that a plugin may have kept. Its later outputs have no origin.
-    fn note_held(&mut self, place: &Place, stored: &Bytes) {
+    pub(super) fn note_held(&mut self, place: &Place, stored: &Bytes) {
         let Ok(event) = Event::from_stored(stored.clone()) else {
             return;
         };
@@ -142,7 +142,7 @@ impl Erasure<'_> {
     }
 
     /// Adds the selected events to the position, and notes where they and the erased ones went.
-    async fn note_events(
+    pub(super) async fn note_events(
         &mut self,
         topic: &Topic,
         events: &[RetainedEventRef],
@@ -259,6 +259,9 @@ impl Erasure<'_> {
         };
 
         let count = sequences.len();
+        let fed = self.position.fed.get(&topic);
+        let is_derived = |sequence: &&u64| fed.is_some_and(|fed| fed.derived.contains(sequence));
+        let derived = sequences.iter().filter(is_derived).count() as u64;
         if !self.request.dry_run {
             let group = place.group()?;
             self.audit(place, count).await?;
@@ -269,8 +272,8 @@ impl Erasure<'_> {
         self.step.erased.push(ErasedCounts {
             kind: place.kind,
             name: place.label(),
-            matching: count as u64,
-            derived: 0,
+            matching: count as u64 - derived,
+            derived,
             unprocessed: 0,
         });
         self.position.from = last.saturating_add(1);

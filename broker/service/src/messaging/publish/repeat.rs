@@ -52,7 +52,7 @@ impl Messaging<'_> {
     }
 
     /// Returns the results of an earlier request with this key, if there was one.
-    pub(super) async fn find_earlier_publish(
+    pub(crate) async fn find_earlier_publish(
         self,
         topic: &Topic,
         key: DeduplicationKey,
@@ -75,7 +75,7 @@ impl Messaging<'_> {
 
     /// As [`Self::find_earlier_publish`], with a fresh catalog. A refusal is final, so the lookup
     /// must not miss a move of the topic.
-    pub(super) async fn find_earlier_before_refusal(
+    pub(crate) async fn find_earlier_before_refusal(
         self,
         topic: &Topic,
         key: DeduplicationKey,

@@ -11,13 +11,16 @@ use utoipa::ToSchema;
 pub(crate) struct FormerQueueView {
     /// Its name.
     queue: String,
-    /// The settings that differ: `delay_seconds`, `push.url` or both.
+    /// The settings that differ: any of `delay_seconds`, `push.url`, `push.topic` and `push.reply`.
     fields: Vec<&'static str>,
     /// Its delay before the change.
     delay_seconds: u64,
     /// Its endpoint before the change; absent if it had none.
     #[serde(skip_serializing_if = "Option::is_none")]
     push_url: Option<String>,
+    /// The topic that it fed before the change: with `push_url` by a reply, and otherwise directly.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    push_topic: Option<String>,
 }
 
 impl FormerQueueView {
@@ -33,6 +36,7 @@ impl FormerQueueView {
             fields: former.differences,
             delay_seconds: former.arrival.delay_seconds,
             push_url: former.arrival.push_url,
+            push_topic: former.arrival.push_topic.map(|topic| topic.to_string()),
         }
     }
 }

@@ -3,6 +3,7 @@
 use millrace_model::Advice;
 use millrace_model::Push;
 use millrace_model::config::push::oauth::NO_TOKEN;
+use millrace_model::config::push::{TOPIC_BLOCKED, UNPUBLISHABLE};
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::push_status::PushAttempt;
 
@@ -53,7 +54,9 @@ impl Facts<'_> {
             ..poison
         });
         let slow = self.growing().map(|growing| {
-            growing.with(if self.is_endpoint_busy() {
+            growing.with(if push.topic.is_some() {
+                "Raise `push.max_per_second`, or check the topic's limits and its full queues."
+            } else if self.is_endpoint_busy() {
                 "The endpoint responds with 429 or 503, so the broker sends fewer requests at once \
                  than `push.max_in_flight`. Raise the endpoint's capacity, or use the format `batch`."
             } else {
@@ -70,6 +73,15 @@ impl Facts<'_> {
             Some((None, text)) if text.starts_with(NO_TOKEN) => {
                 "Check `push.oauth` and the token endpoint. {} shows the failures."
             }
+            Some((None, text)) if text.starts_with(TOPIC_BLOCKED) => {
+                "Check the limits of the topic that the push feeds, and of the queues behind it. No \
+                 message loses an attempt meanwhile. {} shows the failures."
+            }
+            Some((None, text)) if text.starts_with(UNPUBLISHABLE) => {
+                "Check the events against the schema, admission and size limit of the topic that \
+                 the push feeds. {} shows the failures, and dead letters have the details."
+            }
+            _ if push.topic.is_some() => "Check the topic. {} shows the failures.",
             Some((Some(401 | 403), _)) if push.oauth.is_some() => {
                 "The endpoint refuses fresh tokens too, so they are renewed ever more rarely. Check \
                  `scope`, `audience` and `resource` of `push.oauth`. {} shows the failures."
@@ -133,18 +145,19 @@ impl Facts<'_> {
         // An endpoint that has worked may only refuse one message, or have failed briefly.
         let sequence = |attempt: &PushAttempt| attempt.message.map(|(sequence, _)| sequence);
         let is_one_message = streak.iter().all(|failure| {
-            sequence(failure) == sequence(last)
-                && matches!(failure.status, Some(400 | 413 | 415 | 422 | 500))
+            let may_be_message = matches!(failure.status, Some(400 | 413 | 415 | 422 | 500))
+                || is_unpublishable(failure);
+            sequence(failure) == sequence(last) && may_be_message
         });
         let is_brief = are_few && self.now.since(since) < WAITED_MIN * 1_000;
         if !self.pushes.successes.is_empty() && (is_one_message || is_brief) {
             return None;
         }
 
-        let are_rejections = streak.iter().all(|failure| {
-            failure
-                .status
-                .is_some_and(|status| push.reject_statuses.contains(&status))
+        let has_dead_letters = self.queue.settings.config.dead_letter.is_some();
+        let are_rejections = streak.iter().all(|failure| match failure.status {
+            Some(status) => push.reject_statuses.contains(&status),
+            None => has_dead_letters && is_unpublishable(failure),
         });
         if are_few && are_rejections {
             return None;
@@ -189,8 +202,16 @@ impl Facts<'_> {
             return None;
         }
 
+        let is_relay = self
+            .queue
+            .settings
+            .config
+            .push
+            .as_ref()
+            .is_some_and(|push| push.topic.is_some());
+        let target = if is_relay { "topic" } else { "endpoint" };
         let text = format!(
-            "The endpoint accepts no messages: {} waiting for a retry.{}",
+            "The {target} accepts no messages: {} waiting for a retry.{}",
             are(entries),
             self.last_failure()
         );
@@ -226,6 +247,10 @@ impl Facts<'_> {
             .map(|failure| format!(" Last failure: {}.", cause(failure)))
             .unwrap_or_default()
     }
+}
+
+fn is_unpublishable(attempt: &PushAttempt) -> bool {
+    attempt.status.is_none() && attempt.text.starts_with(UNPUBLISHABLE)
 }
 
 /// Leaves out the response, which the reader of a diagnosis may not be allowed to see.
