@@ -34,7 +34,7 @@ export default defineConfig({
             { name: 'shared', minShareCount: 2 },
             {
               name: 'pages',
-              test: /pages\/(change|link|plugin|schedule|subscription|topics|queues)/i,
+              test: /pages\/(change|link|plugin|schedule|subscription|topics|topology|queues)/i,
             },
             { name: 'messages', test: /pages\/(queue|topic)[./]/i },
             { name: 'operations', test: /pages\/(access|alarm|cluster)/i },

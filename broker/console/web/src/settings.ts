@@ -20,7 +20,7 @@ export interface Field {
   unset: number | 'none' | 'never' | 'unlimited'
   /** Whether a resource with this configuration can have the setting. By default, all can. */
   applies?: (config: Config) => boolean
-  /** The part of the configuration that this field turns on. */
+  /** The part of the configuration that this field turns on, alone or as one of several. */
   opens?: string
   /** Whether a flag is on if the configuration lacks it. Only the other value is ever sent. */
   isOnByDefault?: boolean
@@ -35,6 +35,8 @@ const field = (path: string, kind: Kind, unset: Field['unset'] = 'none'): Field 
 })
 
 const isPulled = (queue: Config) => !queue.push
+const isRelay = (queue: Config) => !!read(queue, 'push.topic')
+const unlessRelay = (one: Field): Field => ({ ...one, applies: (queue) => !isRelay(queue) })
 const canLimitLeases = (queue: Config) =>
   isPulled(queue) && ![queue.partitions, queue.max_partitions].some((count) => Number(count) > 1)
 
@@ -74,13 +76,15 @@ export const QUEUE = {
     field('dead_letter.expired', 'flag'),
   ],
   push: [
-    field('push.url', 'text'),
-    field('push.format', ['binary', 'structured', 'batch', 'sns']),
-    field('push.max_in_flight', 'number', 10),
-    field('push.reject_statuses', 'list'),
+    { ...field('push.url', 'text'), opens: 'push' },
+    { ...field('push.topic', 'text'), opens: 'push' },
+    unlessRelay({ ...field('push.reply.topic', 'text'), opens: 'push.reply' }),
+    unlessRelay(field('push.format', ['binary', 'structured', 'batch', 'sns'])),
+    unlessRelay(field('push.max_in_flight', 'number', 10)),
+    unlessRelay(field('push.reject_statuses', 'list')),
     { ...field('push.paused', 'flag'), applies: (queue) => !isPulled(queue) },
-    field('push.headers', 'json'),
-    field('push.ca', 'lines'),
+    unlessRelay(field('push.headers', 'json')),
+    unlessRelay(field('push.ca', 'lines')),
   ],
   oauth: [
     { ...field('push.oauth.token_url', 'text'), opens: 'push.oauth' },
@@ -92,7 +96,7 @@ export const QUEUE = {
     field('push.oauth.form', 'json'),
     field('push.oauth.client_auth', ['basic', 'body']),
     field('push.oauth.ca', 'lines'),
-  ].map((one) => ({ ...one, applies: (queue: Config) => !isPulled(queue) })),
+  ].map((one) => ({ ...one, applies: (queue: Config) => !isPulled(queue) && !isRelay(queue) })),
 } satisfies Record<string, Field[]>
 
 export const TOPIC = {

@@ -20,6 +20,8 @@
   import Actions from './queue/Actions.svelte'
   import Attempts from './queue/Attempts.svelte'
   import Diagnosis from './queue/Diagnosis.svelte'
+  import { feedOf } from './queue/feed'
+  import FeedLink from './queue/FeedLink.svelte'
   import Messages from './queue/Messages.svelte'
   import Redrives from './queue/Redrives.svelte'
   import Settings from './queue/Settings.svelte'
@@ -76,13 +78,15 @@
 <State of={shown} height={500}>
   {#snippet children(queue)}
     {const counters = $derived(queue.counters)}
+    {const feed = $derived(feedOf(queue))}
     <Title section="queues" {name} project={{ section: 'queues', resource: queue }}>
       {#snippet tags()}
         {#if (queue.kind ?? 'standard') !== 'standard'}<span class="tag">{queue.kind}</span>{/if}
         {#if sources.length}<span class="tag">{text.isLetters}</span>{/if}
-        {#if queue.push}<span class="tag">push</span><code class="muted url">
+        {#if queue.push?.url}<span class="tag">push</span><code class="muted url">
             {queue.push.url}
           </code>{/if}
+        {#if feed}<FeedLink {feed} end="topic" />{/if}
         {#if isPaused(queue)}<span class="tag warn">{text.paused}</span>{/if}
       {/snippet}
       <button class="button" disabled={shown.isStale} onclick={() => toggle(queue)}>
@@ -117,7 +121,7 @@
     {:else if tab === 'ways'}
       <Ways {queue} {sources} subscriptions={feeds} />
     {:else}
-      {#if queue.push}<Attempts queue={name} />{/if}
+      {#if queue.push}<Attempts queue={name} isRelay={feed?.kind === 'relay'} />{/if}
       <div class={['parts', { letters: sources.length > 0 }]}>
         <div>
           {#if counters}

@@ -3,7 +3,7 @@
   import { arrived, look, noteTopics, SHOWN_MAX } from '../figures'
   import { withObstacles } from '../health'
   import { duration, language, pace, short, whole } from '../language.svelte'
-  import { live, OFTEN } from '../live.svelte'
+  import { live, OFTEN, SELDOM } from '../live.svelte'
   import { speed } from '../past.svelte'
   import { open, router } from '../route.svelte'
   import { TOPIC } from '../settings'
@@ -19,6 +19,7 @@
   import OwnPolicy from './access/OwnPolicy.svelte'
   import Admission from './routing/Admission.svelte'
   import Events from './topic/Events.svelte'
+  import Feeders from './topic/Feeders.svelte'
   import Publish from './topic/Publish.svelte'
   import Subscriptions from './topic/Subscriptions.svelte'
   import Webhook from './topic/Webhook.svelte'
@@ -41,6 +42,11 @@
       signal,
     )
   }, 2 * OFTEN)
+  // A request of its own, so that the page does not require `queue:list`.
+  const queues = live(
+    (signal) => call('get', '/v1/queues', { query: { limit: SHOWN_MAX }, signal }),
+    3 * SELDOM,
+  )
 
   const tab = $derived(router.now.query.get('tab') ?? 'subscriptions')
   const parked = $derived(
@@ -96,6 +102,7 @@
         <button class="button danger" onclick={() => (asked = 'delete')}>{text.delete}</button>
       </div>
     {:else}
+      <Feeders topic={name} queues={queues.data?.items ?? []} />
       <div class="panel figures">
         <Figure
           name={text.rate}

@@ -5,7 +5,14 @@
   import { call } from '../api/client'
   import { letterSources } from '../diagnosis'
   import { isExample } from '../example'
-  import { destinations, SHOWN_MAX, topics, type Subscription, type Topic } from '../figures'
+  import {
+    destinations,
+    SHOWN_MAX,
+    topics,
+    type Queue,
+    type Subscription,
+    type Topic,
+  } from '../figures'
   import { checkedQueues, checkedSubscriptions } from '../health'
   import { language } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
@@ -21,9 +28,10 @@
   import { listChanges } from './change/list'
   import Status from './change/Status.svelte'
   import { isAt, listLinks, localEnd, type Link } from './link/links'
+  import { feedOf, feedsInto } from './queue/feed'
   import { PARTS_MAX, type Things } from './topology/graph'
   import Picture from './topology/Picture.svelte'
-  import { measure, measureLinks } from './topology/rates'
+  import { measure, measureFeeds, measureLinks } from './topology/rates'
   import { look } from './topology/sample.svelte'
   import Tree from './topology/Tree.svelte'
 
@@ -66,29 +74,35 @@
       checkedQueues(signal),
     ])
     const drawn = allTopics.items.filter(isDrawn)
-    const wanted = chosen(drawn)
+    const wanted = chosen(drawn, allQueues.items)
     // The figures do not wait for the samples.
     void look(wanted, signal)
     void measure(wanted, feeds, signal)
+    void measureFeeds(
+      wanted.flatMap(({ name }) => feedsInto(name, allQueues.items)),
+      signal,
+    )
     return { topics: drawn, queues: allQueues.items }
   })
 
   /** The topics of the picture: one with all that its events can reach, or as many as fit. */
-  function chosen(all: Topic[]): Topic[] {
+  function chosen(all: Topic[], queues: Queue[]): Topic[] {
     const own = (name: string) => feeds.filter((one) => one.topic === name)
     if (focus) {
       const reached = new Set([focus])
       for (const name of reached) {
-        for (const one of own(name)) {
-          const places = 'destinations' in one.to ? Object.values(one.to.destinations) : [one.to]
-          for (const place of places) if ('topic' in place) reached.add(place.topic)
+        for (const to of own(name).flatMap((one) => destinations(one.to))) {
+          const next = to.topic ?? feedOf(queues.find((one) => one.name === to.queue))?.topic
+          if (next) reached.add(next)
         }
       }
       return all.filter((topic) => reached.has(topic.name))
     }
     const linked = (name: string) => links.data?.filter((one) => isAt(one, 'topic', name)) ?? []
+    const parts = (name: string) =>
+      1 + 2 * (own(name).length + linked(name).length) + feedsInto(name, queues).length
     let room = PARTS_MAX
-    return all.filter(({ name }) => (room -= 1 + 2 * (own(name).length + linked(name).length)) >= 0)
+    return all.filter(({ name }) => (room -= parts(name)) >= 0)
   }
 
   /** The links of these topics and of the queues that they feed; without a focus, of all queues. */
@@ -101,7 +115,7 @@
   }
 
   function things(found: NonNullable<typeof shown.data>): Things {
-    const wanted = chosen(found.topics)
+    const wanted = chosen(found.topics, found.queues)
     const names = new Set(wanted.map((topic) => topic.name))
     const own = feeds.filter((one) => names.has(one.topic!))
     return {

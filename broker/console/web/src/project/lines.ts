@@ -3,6 +3,7 @@ import { Document, Scalar, visit } from 'yaml'
 
 import { LongInteger, parse, stringify } from '../api/client'
 import { configOf } from '../api/merge'
+import { withoutUnused } from '../pages/queue/feed'
 import { isJq, label, stages, type Stage } from '../pipeline'
 import { dryPut, dryRun } from '../rights.svelte'
 
@@ -73,6 +74,7 @@ export async function linesOf(section: string, name: string, resource: object): 
   let config = Object.fromEntries(fields.filter(isSet))
   if (section === 'subscriptions') config = shortSubscription({ ...config, topic: undefined })
   if (section === 'topics') config = shortTopic(config)
+  if (section === 'queues') config = withoutUnused(config)
   nameSecrets((config.push as Config | undefined)?.headers)
   const oauth = (config.push as Config | undefined)?.oauth as Config | undefined
   if (oauth) oauth.client_secret = { $env: 'CLIENT_SECRET' }

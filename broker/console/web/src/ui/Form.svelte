@@ -95,13 +95,16 @@
     return kind === 'bytes' && value >= 1024 ? `= ${bytes(value)}` : ''
   }
 
-  /** Clearing the field that turns a part on removes the whole part. */
+  /** Clearing the field that turns a part on removes the whole part, unless another keeps it on. */
   function withoutClosed(config: Config): Config {
     const isCleared = ({ path }: Spec) => read(thing, path) && !read(config, path)
-    const parts = Object.values(groups)
-      .flat()
+    const specs = Object.values(groups).flat()
+    const isClosed = (part: string) =>
+      !specs.some(({ opens, path }) => opens === part && read(config, path))
+    const parts = specs
       .filter(isCleared)
       .flatMap((spec) => spec.opens ?? [])
+      .filter(isClosed)
     return parts.reduce((rest, part) => write(rest, part, undefined), config)
   }
 

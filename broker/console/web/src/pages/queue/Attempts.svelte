@@ -1,5 +1,5 @@
 <script lang="ts">
-  // The recent requests to the endpoint of a push queue.
+  // The recent attempts of a push queue: requests to its endpoint, or publishes of a relay.
   import { call } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { language, time, whole } from '../../language.svelte'
@@ -9,7 +9,7 @@
   import Refusal from '../../ui/Refusal.svelte'
   import State from '../../ui/State.svelte'
 
-  let { queue }: { queue: string } = $props()
+  let { queue, isRelay }: { queue: string; isRelay: boolean } = $props()
 
   const ROWS = 4
 
@@ -73,7 +73,8 @@
                   <td class="grow">
                     <div class="result">
                       <span class={one.ok ? 'good' : 'bad'}>
-                        {one.status ? `HTTP ${one.status}` : one.error}
+                        {#if isRelay && one.ok}{text.published}
+                        {:else}{one.status ? `HTTP ${one.status}` : one.error}{/if}
                       </span>
                       {#if one.response}<code class="muted">{one.response}</code>{/if}
                     </div>

@@ -7,6 +7,7 @@
   import { fields } from '../../text/fields'
   import Confirm from '../../ui/Confirm.svelte'
   import Form from '../../ui/Form.svelte'
+  import { withoutUnused } from './feed'
 
   let { queue }: { queue: Queue } = $props()
 
@@ -15,7 +16,7 @@
   let isLeaving = $state(false)
 
   const save = (body: RawJson, before: { version: number }) =>
-    call('put', '/v1/queues/{queue}', { path, before, body })
+    call('put', '/v1/queues/{queue}', { path, before, body }).then(withoutUnused)
 
   async function remove() {
     await call('delete', '/v1/queues/{queue}', { path })
@@ -24,7 +25,7 @@
   }
 </script>
 
-<Form thing={queue} groups={QUEUE} words={fields().queue} {save} />
+<Form thing={withoutUnused(queue)} groups={QUEUE} words={fields().queue} {save} />
 <div class="row spread wrap end">
   <p class="small muted">{text.deleteWhy}</p>
   <button class="button danger" onclick={() => (isLeaving = true)}>{text.delete}</button>

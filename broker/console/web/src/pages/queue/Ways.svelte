@@ -1,5 +1,5 @@
 <script lang="ts">
-  // Where messages come from, and where they go when they are not acknowledged.
+  // Where messages come from, where they are pushed, and where they go when not acknowledged.
   import { destinations, type Queue, type Found, type Subscription } from '../../figures'
   import { language } from '../../language.svelte'
   import { live, SELDOM, type Live } from '../../live.svelte'
@@ -8,6 +8,8 @@
   import State from '../../ui/State.svelte'
   import { isAt, listLinks } from '../link/links'
   import VersionTag from '../routing/VersionTag.svelte'
+  import { feedOf } from './feed'
+  import FeedLink from './FeedLink.svelte'
 
   interface Props {
     queue: Queue
@@ -19,6 +21,7 @@
   let { queue, sources, subscriptions }: Props = $props()
 
   const text = $derived(language.text.queues)
+  const feed = $derived(feedOf(queue))
   const allLinks = live(listLinks, SELDOM)
   const links = $derived(
     allLinks.data?.items.filter(
@@ -67,14 +70,22 @@
       {/snippet}
     </State>
   </section>
+  {#if queue.push}
+    <section class="panel">
+      <h2>{text.destination}</h2>
+      <ul>
+        {#if queue.push.url}
+          <li class="row">
+            <span class="tag">push</span><span class="cut">{queue.push.url}</span>
+          </li>
+        {/if}
+        {#if feed}<li><FeedLink {feed} end="topic" /></li>{/if}
+      </ul>
+    </section>
+  {/if}
   <section class="panel">
     <h2>{text.to}</h2>
     <ul>
-      {#if queue.push}
-        <li class="row spread">
-          <span class="cut">{queue.push.url}</span><span class="tag">push</span>
-        </li>
-      {/if}
       {#if queue.dead_letter}
         <li class="row spread">
           <a class="link" href={link(['queues', queue.dead_letter.queue])}>

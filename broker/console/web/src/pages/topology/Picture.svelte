@@ -10,10 +10,11 @@
   import { brief, wayOf } from '../../filter'
   import { topologyText } from '../../text/topology'
   import { linkTrouble } from '../link/links'
+  import { feedOf } from '../queue/feed'
   import VersionTag from '../routing/VersionTag.svelte'
   import { draw, type Part, type Things, type Way } from './graph'
   import Marks from './Marks.svelte'
-  import { linkRate, rateOf, type Rate } from './rates'
+  import { feedRate, linkRate, rateOf, type Rate } from './rates'
   import { share } from './sample.svelte'
   import Shift from './Shift.svelte'
 
@@ -28,7 +29,7 @@
       things.topics.map((one) => one.name),
       things.subscriptions.map((one) => [one.topic, one.name, one.version]),
       things.links.map((one) => [one.name, one.version]),
-      things.queues.map((one) => [one.name, one.dead_letter?.queue]),
+      things.queues.map((one) => [one.name, one.dead_letter?.queue, feedOf(one)]),
       things.impact?.paths,
     ]),
   )
@@ -74,6 +75,11 @@
     return feed && subscriptionTrouble(feed)
   }
 
+  function perSecondOn({ link, feed, of }: Way): number | undefined {
+    if (link) return linkRate(link)
+    return feed ? feedRate(feed) : of && rateOf(of)?.perSecond
+  }
+
   /** Totals lag by a few seconds, so a sampled event shows new traffic first. */
   const wasSampled = ({ of }: Way) => of && share(of) && minuteRate(`topic:${of.topic} published`)
 
@@ -112,9 +118,7 @@
     >
       <svg width={picture.width} height={picture.height} aria-hidden="true">
         {#each picture.ways as way, at (at)}
-          {const rate = $derived(
-            way.link ? linkRate(way.link) : way.of && rateOf(way.of)?.perSecond,
-          )}
+          {const rate = $derived(perSecondOn(way))}
           <g class={[toneOf(way), { shifted: way.shift, far: !isNear(way) }]}>
             <path
               class={['way', { letters: way.kind === 'letters' }]}
@@ -211,13 +215,15 @@
       {/each}
       {#each picture.ways as way, at (at)}
         {const rate = $derived(way.of && rateOf(way.of))}
-        {#if way.shift || (way.of?.place && rate?.perSecond)}
+        {#if way.shift || way.feed || (way.of?.place && rate?.perSecond)}
           <span
             class={['rate number', { far: !isNear(way) }]}
             style:left="{way.label.x}px"
             style:top="{way.label.y}px"
           >
-            {#if way.shift}<Shift shift={way.shift} />{:else if rate}{written(rate)}{/if}
+            {#if way.shift}<Shift shift={way.shift} />
+            {:else if way.feed}{text.feeds[way.feed.kind]}
+            {:else if rate}{written(rate)}{/if}
           </span>
         {/if}
       {/each}

@@ -10,7 +10,10 @@
   import { topologyText } from '../../text/topology'
   import Icon from '../../ui/Icon.svelte'
   import LinkSection from '../link/Section.svelte'
+  import { feedOf } from '../queue/feed'
+  import FeedLink from '../queue/FeedLink.svelte'
   import VersionTag from '../routing/VersionTag.svelte'
+  import Feeders from '../topic/Feeders.svelte'
   import { exits, type Things } from './graph'
   import Marks from './Marks.svelte'
   import Shift from './Shift.svelte'
@@ -41,6 +44,7 @@
           {pace(speed(`topic:${topic.name} arrived`) ?? 0)}{language.text.perSecond}
         </span>
       </a>
+      <Feeders topic={topic.name} queues={things.queues} />
       <ul>
         {#each own(topic.name) as one (one.name)}
           {const taken = $derived(wayOf(one))}
@@ -59,6 +63,7 @@
             <ul>
               {#each exits(one, things.impact) as place, at (at)}
                 {const queue = $derived(place.queue ? queues.get(place.queue) : undefined)}
+                {const feed = $derived(feedOf(queue))}
                 <li class="row spread">
                   <a
                     class="link cut"
@@ -75,6 +80,7 @@
                     </span>
                   {/if}
                 </li>
+                {#if feed}<li class="fed"><FeedLink {feed} end="topic" /></li>{/if}
               {/each}
             </ul>
           </li>
@@ -126,5 +132,9 @@
   li li {
     padding: 2px 0 2px 14px;
     border-left: 2px solid var(--line);
+  }
+
+  li .fed {
+    padding-left: 28px;
   }
 </style>

@@ -3,6 +3,7 @@ import type { Schemas } from '../../api/client'
 import { destinations, type Queue, type Subscription, type Topic } from '../../figures'
 import { toInForce } from '../../pipeline'
 import { isOutbound, localEnd, remoteEnd, type Link } from '../link/links'
+import { feedOf, feedsInto, type Feed } from '../queue/feed'
 import { place, type Point } from './columns'
 import { placeLabels, type Segment } from './labels'
 import type { Passage } from './sample.svelte'
@@ -32,6 +33,8 @@ export interface Way {
   of?: Passage
   /** The name of the link whose events pass. */
   link?: string
+  /** The relay or reply whose events pass. */
+  feed?: Feed
   /** What the marked change does here. */
   shift?: Schemas['PathImpact']
   path: string
@@ -74,7 +77,7 @@ const WIDTHS: Record<Kind, [number, number]> = {
   remote: [200, 260],
 }
 
-type Edge = Pick<Way, 'from' | 'to' | 'kind' | 'of' | 'link' | 'shift'>
+type Edge = Pick<Way, 'from' | 'to' | 'kind' | 'of' | 'link' | 'feed' | 'shift'>
 
 export function draw(things: Things, room: number): Picture {
   const { parts, edges } = collect(things)
@@ -153,10 +156,14 @@ function collect({ topics, subscriptions, queues, links, impact }: Things) {
       edges.push({ from: id, to: target({ queue: one.dead_letter }), kind: 'letters' })
     }
   }
-  for (const queue of queues) {
-    const letters = queue.dead_letter?.queue
-    if (!letters || !parts.has(`queue ${queue.name}`)) continue
-    edges.push({ from: `queue ${queue.name}`, to: target({ queue: letters }), kind: 'letters' })
+  // A queue that feeds a topic is drawn even if no subscription delivers to it.
+  for (const { queue } of topics.flatMap(({ name }) => feedsInto(name, queues))) target({ queue })
+  // This also visits the parts that it adds, since a dead-letter queue can lead further.
+  for (const { id, queue } of parts.values()) {
+    const feed = feedOf(queue)
+    if (feed) edges.push({ from: id, to: target({ topic: feed.topic }), kind: 'flow', feed })
+    const letters = queue?.dead_letter?.queue
+    if (letters) edges.push({ from: id, to: target({ queue: letters }), kind: 'letters' })
   }
   widen([...parts.values()])
   return { parts, edges }

@@ -3,6 +3,7 @@ import { destinations, look, remember, type Subscription, type Topic } from '../
 import { minuteRate } from '../../past.svelte'
 import { inForce, toInForce } from '../../pipeline'
 import type { Link } from '../link/links'
+import type { Feed } from '../queue/feed'
 import { share, type Passage } from './sample.svelte'
 
 export interface Rate {
@@ -46,6 +47,15 @@ export async function measureLinks(links: Link[], signal: AbortSignal): Promise<
 
 /** The events per second that a link transferred over the last minute, if known. */
 export const linkRate = (name: string): number | undefined => minuteRate(`link:${name} transferred`)
+
+/** Samples the totals for the edges from queues to topics. */
+export async function measureFeeds(feeds: Feed[], signal: AbortSignal): Promise<void> {
+  const objects = feeds.map(({ queue }) => `queue:${queue}`)
+  await look(objects, signal, 'acked').catch(() => undefined)
+}
+
+/** The messages per second that a relay or reply completed over the last minute, if known. */
+export const feedRate = ({ queue }: Feed): number | undefined => minuteRate(`queue:${queue} acked`)
 
 /** The deliveries along an edge over the last minute, if known. */
 export function rateOf(passage: Passage): Rate | undefined {

@@ -33,6 +33,8 @@ export const fields = {
     'dead_letter.max_receives': ['Receives', 'Attempts before a message is dead-lettered.'],
     'dead_letter.expired': ['Include expired', 'Expired messages also become dead letters.'],
     'push.url': ['Endpoint', 'The queue posts its messages to this URL.'],
+    'push.topic': ['Relay topic', 'Publishes each message to this topic, instead of an endpoint.'],
+    'push.reply.topic': ['Reply topic', 'Gets each response of the endpoint, with its request.'],
     'push.format': ['Format', 'How the event is encoded in requests.'],
     'push.reject_statuses': ['Rejecting statuses', 'They make a dead letter at once, such as 400.'],
     'push.max_in_flight': ['Concurrent requests', 'Maximum number of requests in flight.'],
@@ -49,7 +51,7 @@ export const fields = {
     'push.oauth.client_id': ['Client ID', ''],
     'push.oauth.client_secret': [
       'Client secret',
-      'Never shown again. Enter it again with a new token URL or endpoint.',
+      'Never shown again. Enter it again with a new token URL, endpoint or reply topic.',
     ],
     'push.oauth.scope': ['Scopes', 'Separated by spaces.'],
     'push.oauth.audience': ['Audience', 'For servers that require one.'],

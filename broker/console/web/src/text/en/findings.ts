@@ -145,12 +145,12 @@ export const findings: Record<Cause, Words> = {
   push_fails: (it) => ({
     title: `Push is failing${it.cause ? `: ${it.cause}` : ''}`,
     why: it.messages
-      ? `${some(it.messages, 'message')} waiting for the endpoint.`
+      ? `${some(it.messages, 'message')} waiting to be pushed.`
       : 'No push has succeeded since. Look for the failed messages among the dead letters.',
   }),
   push_retries: (it) => ({
     title: 'Many pushes need retries',
-    why: `${percent(it.ratio ?? 0)} of recent pushes were retries. Check the endpoint.`,
+    why: `${percent(it.ratio ?? 0)} of recent pushes were retries. Check the destination.`,
   }),
   no_receivers: (it) => ({
     title: 'No active consumers',
@@ -177,7 +177,7 @@ export const findings: Record<Cause, Words> = {
   }),
   push_paused: (it) => ({
     title: 'Push is paused',
-    why: `${some(it.messages ?? 0, 'message')} waiting for the endpoint.`,
+    why: `${some(it.messages ?? 0, 'message')} waiting to be pushed.`,
   }),
   deliveries_stopped: (it) => ({
     title: `Deliveries stopped at change ${it.cause}`,
@@ -203,7 +203,11 @@ export const findings: Record<Cause, Words> = {
   }),
   receivers_slower: (it, isPush) => ({
     title: isPush ? 'Push is falling behind' : 'Consumers are falling behind',
-    why: `The queue is growing by ${pace(it.per_second ?? 0)} messages per second${isPush ? '. Raise the push limits, or speed up the endpoint' : ', although consumers are active'}.`,
+    why:
+      `The queue is growing by ${pace(it.per_second ?? 0)} messages per second` +
+      (isPush
+        ? '. Raise the push limits, or speed up the destination.'
+        : ', although consumers are active.'),
   }),
   feed_jumped: (it) => ({
     title: 'Incoming traffic has spiked',

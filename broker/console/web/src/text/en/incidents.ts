@@ -60,6 +60,7 @@ export const attempts = {
   failingSince: (at: string) => `Failing since ${at}`,
   time: 'Time',
   result: 'Result',
+  published: 'Published',
   attempt: 'Attempt',
   duration: 'Duration',
   event: 'Event',

@@ -44,6 +44,7 @@ export const queues = {
   settings: 'Settings',
   copyPeek: 'Copy peek command',
   from: 'Sources',
+  destination: 'Destination',
   to: 'Unacknowledged messages',
   deadLetters: 'dead letters',
   onlySent: 'No subscription delivers to this queue. Events are sent to it directly.',

@@ -113,7 +113,7 @@ const reasons: Record<Schemas['RolloutReason'], string> = {
   quiet: 'There are too few events for a guard.',
   stateful: 'The plugin has state.',
   unchecked: 'There are few events, and they could not be compared.',
-  queue_settings: 'The delay or push URL of a queue changes with its rule.',
+  queue_settings: 'The delay, push URL or fed topic of a queue changes with its rule.',
   few_keys: 'A canary could miss all partition keys.',
   fifo: 'A canary would split events between FIFO queues.',
   secret: 'A secret lookup changes, and a canary would use two keys at once.',

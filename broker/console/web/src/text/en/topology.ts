@@ -6,6 +6,8 @@ export const topology = {
   asList: 'List',
   asPicture: 'Diagram',
   ready: 'ready',
+  feeds: { relay: 'relay', reply: 'reply' },
+  fedBy: 'Fed by queues',
   schedules: (names: string) => `Scheduled: ${names}`,
   cut: (shown: number, all: number) =>
     `Showing ${shown} of ${whole(all)} topics. Select a topic to see where its events go.`,

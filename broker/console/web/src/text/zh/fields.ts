@@ -24,6 +24,8 @@ export const fields = {
     'dead_letter.max_receives': ['接收次数', '成为死信之前的尝试次数。'],
     'dead_letter.expired': ['过期也算', '过期的消息也成为死信。'],
     'push.url': ['地址', '队列自动把消息发送到这里。'],
+    'push.topic': ['转发主题', '把每条消息发布到此主题，而不是发送到地址。'],
+    'push.reply.topic': ['响应主题', '端点的每个响应连同其请求发布到此主题。'],
     'push.format': ['格式', '请求承载事件的方式。'],
     'push.reject_statuses': ['拒绝状态码', '收到时消息立即成为死信，例如 400。'],
     'push.max_in_flight': ['并发请求', '同时等待回答的最多请求数。'],
@@ -37,7 +39,7 @@ export const fields = {
     'push.oauth.client_id': ['客户端 ID', ''],
     'push.oauth.client_secret': [
       '客户端密钥',
-      '保存后不再显示。更改令牌 URL 或推送地址时须重新输入。',
+      '保存后不再显示。更改令牌 URL、推送地址或响应主题时须重新输入。',
     ],
     'push.oauth.scope': ['权限范围', '以空格分隔。'],
     'push.oauth.audience': ['受众', '用于要求此参数的服务器。'],

@@ -131,7 +131,7 @@ export const findings: Record<Cause, Words> = {
   }),
   push_retries: (it) => ({
     title: '大量推送需要重试',
-    why: `最近的推送中有 ${percent(it.ratio ?? 0)} 是重试。请检查端点。`,
+    why: `最近的推送中有 ${percent(it.ratio ?? 0)} 是重试。请检查推送目标。`,
   }),
   no_receivers: (it) => ({
     title: '没有人消费',
@@ -182,7 +182,7 @@ export const findings: Record<Cause, Words> = {
   receivers_slower: (it, isPush) => ({
     title: isPush ? '推送速度跟不上' : '消费速度跟不上',
     why: isPush
-      ? `队列以每秒 ${pace(it.per_second ?? 0)} 条的速度增长。请提高推送上限，或加快端点的处理。`
+      ? `队列以每秒 ${pace(it.per_second ?? 0)} 条的速度增长。请提高推送上限，或加快推送目标的处理。`
       : `虽然有人消费，队列仍以每秒 ${pace(it.per_second ?? 0)} 条的速度增长。`,
   }),
   feed_jumped: (it) => ({ title: '流入突然增多', why: `来自 ${names(it)}。` }),

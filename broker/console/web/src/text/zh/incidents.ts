@@ -56,6 +56,7 @@ export const attempts = {
   failingSince: (at: string) => `自 ${at} 起持续失败`,
   time: '时间',
   result: '结果',
+  published: '已发布',
   attempt: '尝试次数',
   duration: '耗时',
   event: '事件',

@@ -42,6 +42,7 @@ export const queues = {
   settings: '设置',
   copyPeek: '复制查看命令',
   from: '消息从哪里来',
+  destination: '消息推送到哪里',
   to: '无人确认时去哪里',
   deadLetters: '死信',
   onlySent: '没有订阅指向这里。事件直接发送到队列。',

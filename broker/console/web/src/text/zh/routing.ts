@@ -104,7 +104,7 @@ const start: Text['start'] = {
     quiet: '事件太少，守护规则无法判断。',
     stateful: '插件有状态。',
     unchecked: '事件很少，且无法比较。',
-    queue_settings: '队列的延迟或推送 URL 随规则一起变化。',
+    queue_settings: '队列的延迟、推送 URL 或目标主题随规则一起变化。',
     few_keys: '金丝雀可能错过全部分区键。',
     fifo: '金丝雀会把事件分到不同的 FIFO 队列。',
     secret: '密钥查找表有变化，金丝雀会同时使用两个密钥。',
