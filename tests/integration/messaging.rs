@@ -3,7 +3,7 @@
 pub(crate) mod acking;
 pub(crate) mod batches;
 pub(crate) mod deletions;
-mod erasure;
+pub(crate) mod erasure;
 pub(crate) mod events;
 pub(crate) mod fidelity;
 pub(crate) mod filter_upgrades;

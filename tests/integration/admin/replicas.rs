@@ -188,8 +188,11 @@ fn a_replica_refuses_the_snapshot_of_another_history() {
     start_unready(&mut cluster, 1, "stopped its replica of group 1");
 
     let log = cluster.node(1).log();
-    let has_installed =
-        |group: u32| log.contains(&format!("installed a snapshot from the leader group={group}"));
+    let has_installed = |group: u32| {
+        log.contains(&format!(
+            "installed a snapshot from the leader group={group}"
+        ))
+    };
     assert!(!has_installed(1), "{log}");
 
     // The catalog may have lost nothing. It then catches up, by entries or by a snapshot.

@@ -111,7 +111,10 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) fn new() -> Self {
-        let broker = Broker::start_with_env(&[("MILLRACE_PUSH_ALLOW", "127.0.0.1/32")]);
+        let broker = Broker::start_with_env(&[
+            ("MILLRACE_PUSH_ALLOW", "127.0.0.1/32"),
+            ("MILLRACE_REPLY_ALLOW", "127.0.0.1/32"),
+        ]);
         let folder = tempfile::tempdir().expect("a folder");
         Self { broker, folder }
     }

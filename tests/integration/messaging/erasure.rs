@@ -1,7 +1,7 @@
 //! Erasing one person's events, and all that was made from them.
 
 mod model;
-mod rights;
+pub(crate) mod rights;
 
 use std::fs;
 
@@ -54,7 +54,7 @@ fn order(n: u64) -> Value {
         "data": {"n": n, "email": format!("{person}@example.com")}})
 }
 
-fn publish_orders(client: &Client, count: u64) {
+pub(crate) fn publish_orders(client: &Client, count: u64) {
     post_all(client, "topics/orders", None, (1..=count).map(order));
 }
 
@@ -82,24 +82,24 @@ fn numbers(data: &[Value]) -> Vec<u64> {
 
 /// Runs `millrace erase`, which must exit with `code`, and returns its report.
 #[track_caller]
-fn erase(broker: &Broker, arguments: &str, code: i32) -> Value {
+pub(crate) fn erase(broker: &Broker, arguments: &str, code: i32) -> Value {
     let line = format!("erase {arguments} --output json");
     report_of(broker.cli(&line).run(), code)
 }
 
 #[track_caller]
-fn report_of(finished: Finished, code: i32) -> Value {
+pub(crate) fn report_of(finished: Finished, code: i32) -> Value {
     serde_json::from_str(&finished.exits(code).stdout).expect("a report")
 }
 
-fn erased_rows(report: &Value) -> Vec<String> {
+pub(crate) fn erased_rows(report: &Value) -> Vec<String> {
     let rows = report["erased"].as_array().unwrap().iter();
     let mut rows = Vec::from_iter(rows.map(|it| row(it, "kind name matching derived unprocessed")));
     rows.sort();
     rows
 }
 
-fn left_rows(report: &Value) -> Vec<String> {
+pub(crate) fn left_rows(report: &Value) -> Vec<String> {
     let rows = report["left"].as_array().unwrap().iter();
     rows.map(|it| row(it, "kind name reason sequences"))
         .collect()

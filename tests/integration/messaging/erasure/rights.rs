@@ -8,7 +8,7 @@ use crate::auth::accounts::root;
 use crate::observe::history_of_exits::{SOON, row};
 use crate::scene::{BANK, await_counter, counter, create_token, subscribe, topic};
 
-pub(super) fn token_with(client: &Client, name: &str, statements: &Value) -> String {
+pub(crate) fn token_with(client: &Client, name: &str, statements: &Value) -> String {
     client.create(
         &format!("/v1/policies/{name}"),
         &json!({"statements": statements}),
