@@ -141,6 +141,8 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("Push.oauth PushOAuth.token_url PushOAuth.client_id PushOAuth.client_secret PushOAuth.scope PushOAuth.audience PushOAuth.client_auth PushOAuth.ca", Own("the secret and its tokens do not follow a change of either URL")),
     ("QueueConfig.ignore_unknown_parameters TopicConfig.ignore_unknown_parameters", Own("they change which requests are well-formed, and not who may make them")),
     ("PushOAuth.resource PushOAuth.form", Own("they go to the token URL that the secret is for, as `scope` does")),
+    ("Push.topic", Needs("topic:publish", "PUT", "/v1/queues/new", |_| json!({"push": {"topic": "t"}}))),
+    ("Push.reply PushReply.topic", Needs("topic:publish", "PUT", "/v1/queues/new", |url| json!({"push": {"url": url, "reply": {"topic": "t"}}}))),
     ("Push.reject_statuses", Own("it makes dead letters sooner, as `max_receives` does")),
     ("retry_now RetryBody.sequence", Own("it ends delays, and moves no message to another queue")),
     ("sync_time", Own("it reveals nothing, and ends no lease or retention")),
