@@ -141,6 +141,11 @@ fn a_changed_field_is_a_warning_across_a_restart_and_a_note_after_an_edit() {
         notifications(&client).contains("fields-changed")
     });
 
+    // Neither a write that leaves the rule alone nor a restart ends the warning.
+    let mut redirected = rule("select(.total > 9999)");
+    queue(&client, "other");
+    redirected["to"]["queue"] = json!("other");
+    client.update("/v1/topics/orders/subscriptions/large", &redirected);
     broker.kill_and_restart();
     let client = broker.client();
     let found = await_findings(&client, "field_changed", 5);

@@ -17,12 +17,13 @@ pub(crate) struct RewindArgs {
     pub(crate) name: String,
     /// Restore events accepted at or after this time (RFC 3339), such as 2030-01-31T08:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time(), required_unless_present = "sequence")]
+    #[arg(visible_alias = "from-time")]
     pub(crate) to: Option<String>,
     /// Restore events from this sequence number on
     #[arg(long, value_name = "N", conflicts_with = "to")]
     pub(crate) sequence: Option<u64>,
     /// Restore only events accepted before this time
-    #[arg(long, value_name = "TIME", value_parser = time())]
+    #[arg(long, visible_alias = "to-time", value_name = "TIME", value_parser = time())]
     pub(crate) until: Option<String>,
     /// Count the events without restoring them
     #[arg(long)]
@@ -50,12 +51,17 @@ impl RewindArgs {
             "Each run of this command is a new rewind: raise the limit before the next one.";
         let response = response.map_err(|error| with_advice(error, "queue_full", advice))?;
 
-        let events = output::count(decode::<Rewound>(&response)?.rewound, "event");
+        let Rewound { rewound } = decode(&response)?;
+        let events = output::count(rewound, "event");
         let verb = if self.dry_run {
             "would be restored"
         } else {
             "restored"
         };
-        out.done(&format!("{events} {verb} to {name}"), &response)
+        out.done(&format!("{events} {verb} to {name}"), &response)?;
+        if rewound > 0 {
+            super::feed::note_repair(client, name, rewound, true).await;
+        }
+        Ok(())
     }
 }

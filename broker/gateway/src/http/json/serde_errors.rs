@@ -27,6 +27,9 @@ pub(super) fn rewrite(message: &str) -> String {
 
     let field = rest("unknown field ").and_then(|rest| rest.split_once(", "));
     if let Some((given, choices)) = field {
+        if let Some(long_form) = long_form(given, choices) {
+            return format!("unknown field {given}: only project files have it; use {long_form}");
+        }
         return match choices.strip_prefix("expected ") {
             Some(choices) => format!("unknown field {given}: expected {}", one_of(choices)),
             None => format!("unknown field {given}: no fields are allowed"),
@@ -36,6 +39,22 @@ pub(super) fn rewrite(message: &str) -> String {
     match message {
         "expected value" => "must be a string, or an object with one field".to_owned(),
         _ => message.to_owned(),
+    }
+}
+
+/// Returns the API's form of a field that a project file has in short. `choices` tells whether the
+/// object is a subscription.
+fn long_form(field: &str, choices: &str) -> Option<&'static str> {
+    if !choices.contains("`plugins`") || !choices.contains("`to`") {
+        return None;
+    }
+    match field {
+        "`jq`" => Some(
+            "`plugin` with the `name` jq, the `version` that GET /v1/me names, and \
+             `config.expression`",
+        ),
+        "`destinations`" => Some(r#""to": {"destinations": {"NAME": {"queue": "…"}}}"#),
+        _ => None,
     }
 }
 
@@ -84,6 +103,16 @@ fn describe_value(found: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_short_forms_of_a_project_file_get_their_long_form() {
+        let in_subscription =
+            |field| format!("unknown field `{field}`, expected `to` or `plugins`");
+
+        assert!(rewrite(&in_subscription("jq")).contains("`config.expression`"));
+        assert!(rewrite(&in_subscription("destinations")).contains(r#""to": {"#));
+        assert!(!rewrite("unknown field `jq`, expected `kind`").contains("project"));
+    }
 
     #[test]
     fn rust_types_are_not_named() {

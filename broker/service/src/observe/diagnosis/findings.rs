@@ -316,7 +316,7 @@ impl Facts<'_> {
             ..counted(count)
         };
         let fix = Advice::new(
-            "{} shows them with the reasons.",
+            "{} shows them with the reasons, unless a retry or redo has removed them since.",
             [self.command("peek", &rule.queue)],
         );
         Some(finding(Cause::DeadLettersGrow, Severity::Warn, text, evidence).with(fix))

@@ -8,7 +8,7 @@ use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::config::topic::SchemaMode;
 use millrace_model::filter::{Budget, PropertyPaths, Scope};
-use millrace_model::{Catalog, Event, Filter, Name, Revision, Timestamp};
+use millrace_model::{Catalog, Event, Filter, Name, Revision, SubscriptionId, Timestamp};
 
 use super::field::Field;
 use super::jq;
@@ -26,7 +26,7 @@ pub(in crate::observe) struct Reader {
     pub(in crate::observe) topic: Name,
     /// `None` for the topic's admission.
     pub(in crate::observe) subscription: Option<Name>,
-    /// When its settings were last written.
+    /// When its filter or its stages were last edited.
     pub(super) edited_at: Timestamp,
     /// The filter that an event must pass to reach the rule.
     gate: Option<Arc<Filter>>,
@@ -52,20 +52,29 @@ impl Rules {
             fields: BTreeMap::new(),
             warns_since: warns.then_some(topic.settings.updated_at),
         };
+        let last_deployment = topic.deployments.last();
         let admission = Reader {
             topic: topic.name.clone(),
             subscription: None,
-            edited_at: topic.settings.updated_at,
+            edited_at: last_deployment.map_or(topic.settings.updated_at, |last| last.at),
             gate: None,
         };
         rules.add_stages(config.stages(), &admission);
+
+        let mut former_states = BTreeMap::<SubscriptionId, Vec<&Subscription>>::new();
+        for former in catalog.archived_subscriptions.values() {
+            let states = former_states.entry(former.subscription.id).or_default();
+            states.push(&former.subscription);
+        }
 
         // Rules of other accounts are skipped.
         let mut seen = BTreeSet::from([&topic.name]);
         let mut pending = vec![route];
         while let Some(next) = pending.pop() {
             for subscription in next.subscriptions.values() {
-                rules.add_subscription(&next.topic.name, subscription);
+                let former = former_states.get(&subscription.id);
+                let edited_at = last_edit(subscription, former.map_or(&[], Vec::as_slice));
+                rules.add_subscription(&next.topic.name, subscription, edited_at);
                 for destination in subscription.settings.config.all_destinations() {
                     if let DestinationRef::Topic(name) = destination
                         && name.account() == topic.name.account()
@@ -87,7 +96,12 @@ impl Rules {
         self.fields.is_empty() && self.warns_since.is_none()
     }
 
-    fn add_subscription(&mut self, topic: &Name, subscription: &Subscription) {
+    fn add_subscription(
+        &mut self,
+        topic: &Name,
+        subscription: &Subscription,
+        edited_at: Timestamp,
+    ) {
         if subscription.is_dormant() {
             return;
         }
@@ -97,7 +111,7 @@ impl Rules {
         let mut reader = Reader {
             topic: topic.clone(),
             subscription: Some(subscription.name.clone()),
-            edited_at: subscription.settings.updated_at,
+            edited_at,
             gate: None,
         };
 
@@ -132,6 +146,18 @@ impl Rules {
             self.fields.entry(field).or_default().push(reader.clone());
         }
     }
+}
+
+/// Returns since when a subscription has its filter and stages. `former_states` are oldest first.
+fn last_edit(subscription: &Subscription, former_states: &[&Subscription]) -> Timestamp {
+    let config = &subscription.settings.config;
+    let has_same_rule = |former: &&&Subscription| {
+        let former = &former.settings.config;
+        former.filter == config.filter && former.stages() == config.stages()
+    };
+
+    let oldest_alike = former_states.iter().rev().take_while(has_same_rule).last();
+    oldest_alike.unwrap_or(&subscription).settings.updated_at
 }
 
 /// Returns those of the `readers` that an event reaches. When the budget ends, all others count.
