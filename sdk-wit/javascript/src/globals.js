@@ -20,6 +20,8 @@ const SOURCES = {
   AbortController: 'abort-controller/dist/abort-controller.js',
   AbortSignal: 'abort-controller/dist/abort-controller.js',
   Intl: './intl.js',
+  // It cannot be used, but packages such as `sax` extend it while they load.
+  WritableStream: './node/unavailable.cjs',
   ...Object.fromEntries(TIMERS.map((name) => [name, './async/queue.js'])),
 };
 

@@ -36,4 +36,4 @@ function moduleWith(name, members) {
   return Object.create(others, Object.getOwnPropertyDescriptors(members));
 }
 
-module.exports = { moduleWith, unavailable };
+module.exports = { moduleWith, unavailable, WritableStream: unavailable('WritableStream') };
