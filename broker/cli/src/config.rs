@@ -160,7 +160,7 @@ async fn apply_file(
     let (mut client, out) = client.open()?;
     let source = Source::read(file, environment)?;
     let Prepared {
-        mut changes,
+        changes,
         refused,
         kept_pauses,
     } = overwrite::prepare(&mut client, &source, mode).await?;
@@ -176,11 +176,9 @@ async fn apply_file(
     } else {
         // A project's refusals are final. A document's refused changes are sent anyway, and fail
         // again.
-        let is_final = |change: &PlannedRequest| matches!(change.verb, Verb::Refused(_));
         let mut refused = refused.unwrap_or_default();
-        refused.retain(|(index, _)| is_final(&changes[*index]));
+        refused.retain(|(index, _)| changes[*index].is_refused());
         let mut errors = with_context(&changes, refused);
-        changes.retain(|change| !is_final(change));
 
         let new_refusals = apply_all(&mut client, &changes).await?;
         errors.extend(with_context(&changes, new_refusals));
@@ -192,7 +190,7 @@ async fn apply_file(
 }
 
 async fn apply_all(client: &mut Client, changes: &[PlannedRequest]) -> Result<Refusals> {
-    let total = changes.len();
+    let total = changes.iter().filter(|change| !change.is_refused()).count();
     let steps = StepCounter::new("applying", Some(total as u64));
     let resume_advice = |done| {
         format!(

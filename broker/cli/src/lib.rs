@@ -114,7 +114,8 @@ pub enum Command {
     Extend(settle::ExtendArgs),
     /// Find events in all topics, and show what became of each
     ///
-    /// Exits with 1 if no event matches.
+    /// Also shows the events that pushes made from them, and those that they were made from. Exits
+    /// with 1 if no event matches.
     Find(find::FindArgs),
     /// Delete one person's events for good, with all messages that were made from them
     ///

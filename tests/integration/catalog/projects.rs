@@ -3,6 +3,7 @@
 mod bad_files;
 mod changes;
 mod export;
+mod feeds;
 mod guards;
 mod handovers;
 mod impact;

@@ -1,6 +1,9 @@
 //! `millrace find`: searches all topics for events, and shows where each one went.
 
+mod linked;
+
 use std::collections::BTreeSet;
+use std::fmt;
 
 use anyhow::{Result, anyhow};
 use clap::{ArgGroup, Args};
@@ -15,6 +18,7 @@ use crate::failure::{self, Problem, Verdict};
 use crate::observe::explain::{self, Detail};
 use crate::output::{self, Output, Verbatim};
 use crate::resource::Fields;
+use linked::{Link, Trail};
 
 /// The attributes that `TEXT` is compared with.
 const ATTRIBUTES: [&str; 4] = ["id", "subject", "partitionkey", "routingkey"];
@@ -63,8 +67,20 @@ struct RetainedEvent {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Match {
     accepted_at: Timestamp,
+    position: Position,
+}
+
+/// Identifies a retained event.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct Position {
     topic: String,
     sequence: u64,
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "number {} of {}", self.sequence, self.topic)
+    }
 }
 
 /// A topic that was not searched to its end.
@@ -87,10 +103,17 @@ struct Found {
 /// The output as JSON.
 #[derive(Serialize)]
 struct Report<'a> {
-    items: Vec<Verbatim>,
+    items: &'a [&'a Verbatim],
     matches: u64,
     searched_topics: u64,
     unsearched: &'a [Unsearched],
+    /// The events that are shown only because of `links`.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    linked: &'a [&'a Verbatim],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    links: &'a [Link],
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    unfollowed: &'a BTreeSet<String>,
 }
 
 impl FindArgs {
@@ -99,6 +122,7 @@ impl FindArgs {
         let topics = self.topics(&mut client).await?;
 
         let mut found = Found::default();
+        let mut is_interrupted = false;
         let mut remaining = topics.into_iter();
         while let Some(topic) = remaining.next() {
             let searched = tokio::select! {
@@ -107,6 +131,7 @@ impl FindArgs {
                     for topic in [topic].into_iter().chain(remaining) {
                         found.skip(topic, "the search was interrupted".to_owned());
                     }
+                    is_interrupted = true;
                     break;
                 }
             };
@@ -118,7 +143,23 @@ impl FindArgs {
             }
         }
 
-        found.print(&mut client, out, self.detail).await?;
+        let mut trail = Trail::default();
+        for event in &found.newest {
+            trail.add(&mut client, event.position.clone()).await;
+        }
+        if !is_interrupted {
+            is_interrupted = tokio::select! {
+                () = trail.follow(&mut client) => false,
+                _ = tokio::signal::ctrl_c() => true,
+            };
+        }
+        if is_interrupted {
+            trail
+                .unfollowed
+                .insert("the search was interrupted".to_owned());
+        }
+
+        found.print(&trail, out, self.detail)?;
         if found.matches == 0 {
             return Err(Verdict::new(NOT_FOUND, found.nothing()).into());
         }
@@ -165,11 +206,14 @@ impl FindArgs {
                 found.matches += 1;
                 found.newest.push(Match {
                     accepted_at: event.accepted_at.parse()?,
-                    topic: topic.name.clone(),
-                    sequence: event.sequence,
+                    position: Position {
+                        topic: topic.name.clone(),
+                        sequence: event.sequence,
+                    },
                 });
             }
             found.newest.sort_by(|one, other| other.cmp(one));
+            found.newest.dedup();
             found.newest.truncate(self.limit.into());
 
             if found.matches - matches_before >= MATCHES_MAX && !scan.has_ended() {
@@ -226,31 +270,43 @@ impl Found {
         });
     }
 
-    async fn print(&self, client: &mut Client, out: Output, detail: Detail) -> Result<()> {
-        let mut items = Vec::new();
-        let mut footnotes = BTreeSet::new();
-        for event in &self.newest {
-            let explanation = explanation_of(client, event).await;
-            if out.is_json() {
-                items.push(explanation);
-            } else {
-                footnotes.extend(print_event(out, event, &explanation.view(), detail)?);
-            }
-        }
-
+    fn print(&self, trail: &Trail, out: Output, detail: Detail) -> Result<()> {
+        let explanations = Vec::from_iter(trail.events.iter().map(|(_, explanation)| explanation));
+        let (items, linked) = explanations.split_at(self.newest.len());
         if out.is_json() {
             return output::write_json(&Report {
                 items,
                 matches: self.matches,
                 searched_topics: self.searched_topics,
                 unsearched: &self.unsearched,
+                linked,
+                links: &trail.links,
+                unfollowed: &trail.unfollowed,
             });
         }
+
+        let mut footnotes = BTreeSet::new();
+        for (event, explanation) in &trail.events {
+            footnotes.extend(print_event(out, event, &explanation.view(), detail)?);
+            for line in trail.lines(event) {
+                out.done(&line, &Value::Null)?;
+            }
+            output::write(b"\n")?;
+        }
+
         for footnote in footnotes {
             out.done(footnote, &Value::Null)?;
         }
         if self.matches > 0 {
             out.done(&self.summary(), &Value::Null)?;
+        }
+        if !linked.is_empty() {
+            let events = output::count(linked.len() as u64, "linked event");
+            out.done(&format!("also shown: {events}"), &Value::Null)?;
+        }
+        for reason in &trail.unfollowed {
+            let line = format!("events that pushes have linked may be missing: {reason}");
+            failure::note(&output::one_line(&line));
         }
         for Unsearched { topic, reason } in &self.unsearched {
             let line = format!("topic {topic} was not searched fully: {reason}");
@@ -281,7 +337,7 @@ impl Found {
 }
 
 /// Returns the explanation of an event with its `topic`, or an object with the `error`.
-async fn explanation_of(client: &mut Client, event: &Match) -> Verbatim {
+async fn explanation_of(client: &mut Client, event: &Position) -> Verbatim {
     let endpoint = explain::endpoint(&event.topic, event.sequence);
     let mut explanation = client.get_events(endpoint).await.unwrap_or_else(|error| {
         let members = [
@@ -304,13 +360,11 @@ async fn explanation_of(client: &mut Client, event: &Match) -> Verbatim {
 /// Returns the footnotes that the event's table needs.
 fn print_event(
     out: Output,
-    event: &Match,
+    event: &Position,
     explanation: &Value,
     detail: Detail,
 ) -> Result<Vec<&'static str>> {
-    let Match {
-        topic, sequence, ..
-    } = event;
+    let Position { topic, sequence } = event;
     let mut footnotes = Vec::new();
     if let Some(error) = explanation["error"].as_str() {
         let line = format!("event number {sequence} of {topic} cannot be explained: {error}");
@@ -320,7 +374,5 @@ fn print_event(
         explain::print_explanation(out, (topic, *sequence), &explanation, detail)?;
         footnotes = explanation.footnotes();
     }
-
-    output::write(b"\n")?;
     Ok(footnotes)
 }

@@ -3,6 +3,7 @@
 mod config;
 pub(super) mod dead_letters;
 mod diagnosis;
+pub(crate) mod feed;
 mod history;
 mod kind;
 mod pause;
@@ -143,7 +144,12 @@ impl Verbs for QueueVerb {
                 queues.list(&list).await
             }
             Self::Show { name } => {
-                let json = queues.get(&name).await?;
+                let mut json = queues.get(&name).await?;
+                if !out.is_json()
+                    && let Some(push) = json.get_mut("push")
+                {
+                    feed::trim_relay(push);
+                }
                 let queue: Queue = decode(&json)?;
                 let counts = counts(&name, &queue.counters.unwrap_or_default());
                 out.headed_object(&(counts + pause::heading_suffix(&queue)), &json)

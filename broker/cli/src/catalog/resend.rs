@@ -122,6 +122,9 @@ impl ResendArgs {
             out.done(&report.text(), &Value::Null)?;
         }
         report.advise(&client.hints, &self);
+        if report.sent() > 0 {
+            queue::feed::note_repair(&mut client, &self.queue, report.sent(), true).await;
+        }
         outcome?;
 
         if report.is_empty() {

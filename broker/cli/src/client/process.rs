@@ -29,6 +29,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of last output lines that an error quotes.
 const SHOWN_LINES: usize = 20;
+const LOOPBACK: &str = "127.0.0.1/32";
 
 /// A running server, which is killed when this is dropped.
 #[derive(Debug)]
@@ -55,6 +56,8 @@ impl Process {
         let mut command = serve_command(data)?;
         command.args(["--groups", "1"]);
         if let Some(clock) = clock {
+            // The tests of a project answer pushes from an endpoint in this process.
+            command.args(["--push-allow", LOOPBACK, "--reply-allow", LOOPBACK]);
             command.env(test_clock::VARIABLE, &clock.file);
         }
         if let Some(folder) = plugin_cache::folder() {

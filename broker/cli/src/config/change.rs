@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::difference::Difference;
 use super::key::{Key, in_account};
-use super::listing::SUBSCRIPTIONS;
+use super::listing::{SUBSCRIPTIONS, TOPICS};
+use crate::catalog::queue::feed;
 use crate::client::{Client, Endpoint, HttpResponse, Payload};
 use crate::input::stages;
 use crate::input::values::Subscription;
@@ -132,7 +133,7 @@ impl PlannedRequest {
     }
 
     async fn send_once(&self, client: &mut Client, condition: &Condition) -> Result<HttpResponse> {
-        if matches!(self.verb, Verb::Refused(_)) {
+        if self.is_refused() {
             bail!("a refused change cannot be sent");
         }
 
@@ -193,6 +194,16 @@ impl PlannedRequest {
             Verb::Create(config) | Verb::Change(config) | Verb::Confirm(config) => Some(config),
             _ => None,
         }
+    }
+
+    /// Returns the topic that the queue would feed.
+    pub(super) fn fed_topic(&self) -> Option<Key> {
+        let name = feed::fed_topic(&self.config()?["push"])?;
+        Some(Key::parse(self.account.as_deref(), TOPICS, name))
+    }
+
+    pub(super) fn is_refused(&self) -> bool {
+        matches!(self.verb, Verb::Refused(_))
     }
 
     pub(super) fn creates(&self) -> bool {

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::document::Document;
 use super::listing::{self, ACCOUNTS, PAUSABLE, Resources, SUBSCRIPTIONS};
+use crate::catalog::queue::feed;
 use crate::client::response::Coverage;
 use crate::client::{Client, Endpoint, shipped};
 use crate::failure;
@@ -177,7 +178,8 @@ impl Omissions {
 
         for (kind, pointer, part) in SECRETS {
             for (name, config) in &resources[kind] {
-                if config.pointer(pointer).is_some_and(Value::is_object) {
+                let has_holder = config.pointer(pointer).is_some_and(Value::is_object);
+                if has_holder && !feed::is_relay(&config["push"]) {
                     add(part, name);
                 }
             }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use serde_json::Value;
 
+use crate::catalog::queue::feed;
 use crate::client::response::{Coverage, Named, Pages, decode};
 use crate::client::{Client, Endpoint};
 use crate::resource::ReadOnly;
@@ -208,6 +209,9 @@ pub(super) fn settings_of(kind: &str, response: &Value, read_only: &ReadOnly) ->
     fields.retain(|field, value| !is_shown_default(field, value));
     if crate::input::trial::is_in_change(response) {
         fields.retain(|field, _| field != "canary" && field != "admission_canary");
+    }
+    if let Some(push) = fields.get_mut("push") {
+        feed::trim_relay(push);
     }
     // Responses have only the names of these secrets. Without the member, a `PUT` keeps them.
     let secrets = match kind {

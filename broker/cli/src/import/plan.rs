@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::item::{self, Gap, Inventory, List, Place, PluginId};
+use crate::catalog::queue::feed;
 use crate::client::lookups::LookupVersion;
 use crate::config::{self, PlannedRequest, Resources};
 use crate::input::trial::{self, Trial};
@@ -176,11 +177,7 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
     match kind {
         "queues" if config["push"].is_object() => {
             config["push"]["paused"] = json!(true);
-            gap(
-                "queues",
-                "push is paused in the target and has no secrets or headers: stop the push in the \
-                 source, set them, then resume it with `millrace queue resume`",
-            );
+            gap("queues", paused_push(&config["push"]));
         }
         "links" => {
             config["paused"] = json!(true);
@@ -234,6 +231,15 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
         _ => {}
     }
     gaps
+}
+
+fn paused_push(push: &Value) -> &'static str {
+    if feed::is_relay(push) {
+        return "push is paused in the target: stop the push in the source, then resume it with \
+                `millrace queue resume`";
+    }
+    "push is paused in the target and has no secrets or headers: stop the push in the source, set \
+     them, then resume it with `millrace queue resume`"
 }
 
 /// Leaves only the version in force. Returns whether another version was on trial beside it.

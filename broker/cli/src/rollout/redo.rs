@@ -5,6 +5,7 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::catalog::queue::feed;
 use crate::client::Client;
 use crate::client::job::{Task, TaskState, Wait, wait_for_task};
 use crate::client::response::{self, Page, Pages, decode, numbered_name};
@@ -145,6 +146,11 @@ impl RedoArgs {
             }
         }
 
+        for row in &redo.queues {
+            if let Some(queue) = &row.queue {
+                feed::note_repair(client, queue, row.sent, row.recalled + row.consumed > 0).await;
+            }
+        }
         note_filters(client, &self.on).await;
         let subscription = client.get_as(self.on.path()).await;
         let is_paused =

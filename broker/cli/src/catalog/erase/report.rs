@@ -147,7 +147,7 @@ impl Report {
         table.set_header(["place", "matching", "derived", "unprocessed"]);
         for row in &self.erased {
             let of_messages = |count: u64| match row.kind.as_str() {
-                "topic" => "-".to_owned(),
+                "topic" if count == 0 => "-".to_owned(),
                 _ => count.to_string(),
             };
             table.add_row([
@@ -163,7 +163,7 @@ impl Report {
     /// Counts the retained events and the messages.
     fn counts(&self) -> (u64, u64) {
         let topics = self.erased.iter().filter(|row| row.kind == "topic");
-        let events = topics.map(|row| row.matching).sum();
+        let events = topics.map(|row| row.matching + row.derived).sum();
         let all: u64 = self
             .erased
             .iter()
@@ -380,6 +380,13 @@ impl Cause {
             ("untraced", _) => {
                 "may have edited copies from before format 7, which do not name their event; erase \
                  again when its older messages are gone"
+            }
+            ("pushing", _) => {
+                "its push may have been publishing an erased message; repeat the erasure in a \
+                 minute, which finds that event"
+            }
+            ("unsettled", "topic") => {
+                "a push published to it during each search; erase again when that has ended"
             }
             ("unsettled", _) => {
                 "messages were redriven or rewound during each search; erase again when that has \

@@ -1,4 +1,4 @@
-//! The options of a queue that posts its messages to an endpoint.
+//! The options of a queue that pushes its messages to an endpoint or a topic.
 
 mod oauth;
 
@@ -7,10 +7,13 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use millrace_trust::ClientTls;
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::failure::Usage;
 use crate::resource::Fields;
+
+/// The settings that a push keeps when it becomes a relay, or stops being one.
+const COMMON_SETTINGS: [&str; 2] = ["max_per_second", "paused"];
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Push")]
@@ -18,6 +21,12 @@ pub(super) struct PushConfig {
     /// Webhook URL that the queue pushes its events to
     #[arg(long, value_name = "URL")]
     push_url: Option<String>,
+    /// Topic that the queue publishes its events to, in place of a webhook
+    #[arg(long, value_name = "TOPIC", conflicts_with_all = ["push_url", "push_reply_topic"])]
+    push_topic: Option<String>,
+    /// Topic that gets each response of the webhook, with its request; an empty name turns that off
+    #[arg(long, value_name = "TOPIC")]
+    push_reply_topic: Option<String>,
     /// Request format [default: binary]
     #[arg(long, value_enum, value_name = "FORMAT")]
     push_format: Option<Format>,
@@ -90,8 +99,11 @@ impl PushConfig {
         let headers = self.push_header_file.as_deref();
         let ca = self.push_ca.as_deref();
         let read_push_ca = |file| read_ca("--push-ca", file);
+        let reply_topic = self.push_reply_topic.as_ref();
         let Fields(given) = Fields::default()
             .with("url", self.push_url.as_ref())
+            .with("topic", self.push_topic.as_ref())
+            .with("reply", reply_topic.map(|topic| json!({ "topic": topic })))
             .with("format", self.push_format)
             .with("secrets", secrets.map(read_secrets).transpose()?)
             .with("headers", headers.map(read_headers).transpose()?)
@@ -106,9 +118,17 @@ impl PushConfig {
             return Ok(None);
         }
 
-        // An empty `ca` and a null `oauth` remove those settings.
         let mut setting = current.as_object().cloned().unwrap_or_default();
+        let was_relay = setting.contains_key("topic");
+        if self.push_topic.is_some() || (was_relay && self.push_url.is_some()) {
+            setting.retain(|name, _| COMMON_SETTINGS.contains(&name.as_str()));
+        }
         setting.extend(given);
+
+        // An empty reply topic or `ca`, and a null `oauth`, remove those settings.
+        if reply_topic.is_some_and(String::is_empty) {
+            setting.remove("reply");
+        }
         if setting.get("ca").is_some_and(|ca| ca == "") {
             setting.remove("ca");
         }
@@ -116,7 +136,8 @@ impl PushConfig {
             setting.remove("oauth");
         }
 
-        if !setting.contains_key("url") {
+        let needs_url = !setting.contains_key("topic") || setting.contains_key("reply");
+        if needs_url && self.push_url.is_none() && (was_relay || !setting.contains_key("url")) {
             return Err(Usage::new(
                 "the queue has no endpoint: set one, such as --push-url https://example.com/hook",
             ));

@@ -127,6 +127,10 @@ impl Report {
         self.id.is_some()
     }
 
+    pub(super) fn sent(&self) -> u64 {
+        self.counts.sent
+    }
+
     /// Returns whether the selection has no message whose event is retained.
     pub(super) fn is_empty(&self) -> bool {
         self.counts.selected == 0 && self.unknown.is_empty()

@@ -4,6 +4,7 @@
 //! Each write is conditional on the entity tag that the plan has seen, and also stores the
 //! project's record of what was applied. An apply can stop anywhere, and a repeat completes it.
 
+mod feeds;
 mod opening;
 mod units;
 
@@ -16,7 +17,7 @@ use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 
 use super::follow::{self, State, TrackedRollout};
-use super::item::{Action, Exit, Item, Phase, Plan, Prerequisite, sequence};
+use super::item::{Action, Exit, Item, Phase, Plan, Prerequisite, Write, sequence};
 use super::loss;
 use super::report::abridged;
 use super::trial_wait::Outdated;
@@ -174,8 +175,11 @@ impl<'r> Run<'r> {
         }
 
         self.start_changes(client, options).await?;
+        self.start_feeds(client).await?;
         self.write_dependents(client, options).await?;
+        self.start_feeds(client).await?;
         self.follow(client, 0..self.rollouts.len(), options).await?;
+        self.start_feeds(client).await?;
         self.check_rollouts(client).await;
 
         // Until the file's versions are in force, events may still need what the file removes.
@@ -195,7 +199,7 @@ impl<'r> Run<'r> {
                 );
             }
         }
-        Ok(())
+        self.finish_feeds(client).await
     }
 
     /// Writes the settings and starts the rollouts, except where a prerequisite does not hold.
@@ -315,12 +319,33 @@ impl<'r> Run<'r> {
     }
 
     async fn put(&mut self, client: &mut Client, item: &'r Item) -> Result<()> {
-        let (Some(mut change), Some(write)) = (item.put_change(), &item.put) else {
+        // Once a feed has started, this write would remove its push again.
+        if item.feed.is_some() && !self.remaining.contains(&item.key.id()) {
+            return Ok(());
+        }
+        let Some(write) = item.first_put() else {
             return Ok(());
         };
+        self.send_put(client, item, &write).await?;
+
+        match item.action {
+            _ if item.feed.is_some() => Ok(()),
+            Action::Create => self.note_done(item, "created"),
+            Action::Change if item.deployment.is_none() => self.note_done(item, "changed"),
+            _ => Ok(()),
+        }
+    }
+
+    async fn send_put(&mut self, client: &mut Client, item: &'r Item, write: &Write) -> Result<()> {
+        let mut change = item.put_change(write);
         let condition = match &item.current {
             Some(current) => {
                 Condition::Version(self.tags.get(&item.key).unwrap_or(&current.tag).clone())
+            }
+            None if item.feed.is_some()
+                && let Some(tag) = self.tags.get(&item.key) =>
+            {
+                Condition::Version(tag.clone())
             }
             // Every account has built-in alarms, which the plan does not list.
             None if item.key.kind == "alarms" => Condition::Any,
@@ -334,12 +359,7 @@ impl<'r> Run<'r> {
         if let Some(tag) = response.map_err(|error| change.failed(error))?.etag {
             self.tags.insert(&item.key, tag);
         }
-
-        match item.action {
-            Action::Create => self.note_done(item, "created"),
-            Action::Change if item.deployment.is_none() => self.note_done(item, "changed"),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// Starts the rollout of a changed version, unless its `PUT` has switched it, and tracks it.

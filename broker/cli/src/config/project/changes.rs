@@ -25,6 +25,11 @@ use status::ChangeStatus;
 
 const MISSING_RESOURCES: [&str; 3] = ["topic_not_found", "queue_not_found", "plugin_not_found"];
 
+const FED_ADVICE: &str = "\
+To go back, revert the file and run `millrace apply --now`, which also removes the push.
+  Or remove it with `millrace queue update QUEUE --unset push`, and repeat the rollback. Messages
+  then wait in the queue.";
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Each `apply` makes one change for each group of connected topics whose routing it alters, and
@@ -142,6 +147,9 @@ impl EndChangeArgs {
                 "change {number} needs a lookup that was deleted: {error}\n  Deploy the earlier \
                  table again, with `millrace lookup push` or `millrace apply`."
             ),
+            Err(error) if error.to_string().contains("the push of queue") => {
+                return Err(failure::with_advice(error, "change_superseded", FED_ADVICE));
+            }
             response => response?,
         };
         show(out, &response)?;

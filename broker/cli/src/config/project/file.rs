@@ -4,6 +4,7 @@ mod cases;
 mod included;
 mod lookups;
 mod references;
+mod responses;
 mod rollout;
 mod secrets;
 mod shorthand;
@@ -31,6 +32,7 @@ pub(super) use cases::{Case, Input, Message};
 pub(super) use included::Included;
 pub(super) use lookups::{Definition, Definitions};
 use references::{Directory, Variables};
+pub(super) use responses::{Response, Responses};
 use secrets::Secrets;
 pub(super) use shorthand::Component;
 use shorthand::{Expander, JQ_VERSION_KEY};
@@ -321,8 +323,12 @@ impl Project {
             key.full_name() == name
                 && (resources.contains_key(&key) || stand_ins.contains_key(&key))
         };
+        let push_of = |queue: &Key| match resources.get(queue) {
+            Some(resource) => resource.body["push"].clone(),
+            None => Value::Null,
+        };
         let tests = match root.get("tests") {
-            Some(node) => cases::read(node, directory, &lookups, &is_declared)?,
+            Some(node) => cases::read(node, directory, &lookups, &is_declared, &push_of)?,
             None => Vec::new(),
         };
 

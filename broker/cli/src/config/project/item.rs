@@ -168,6 +168,16 @@ impl Prerequisite {
     }
 }
 
+/// A push that starts to feed a topic, and waits until the routing of that is in force.
+#[derive(Debug)]
+pub(super) struct PendingFeed {
+    pub(super) topic: Key,
+    /// The items that write or remove the topic, or what lies on its paths.
+    pub(super) awaited: BTreeSet<Key>,
+    /// Whether the queue stays as it is until then. Otherwise it is first written without a push.
+    pub(super) keeps_old_push: bool,
+}
+
 /// A resource that needs a write, or that the plan reports.
 #[derive(Debug)]
 pub(super) struct Item {
@@ -211,6 +221,7 @@ pub(super) struct Item {
     pub(super) role: Option<Role>,
     /// For a queue that changes with a rule, the resource right after which it is written.
     pub(super) follows: Option<Key>,
+    pub(super) feed: Option<PendingFeed>,
 }
 
 impl Item {
@@ -227,6 +238,7 @@ impl Item {
             is_revert: false,
             role: None,
             follows: None,
+            feed: None,
             current,
             wanted: Fields::default(),
             merge: Merge::default(),
@@ -364,15 +376,37 @@ impl Item {
         self.has_trial() || self.merge.is_rolled_back()
     }
 
-    /// Builds the item's `PUT`, without the record.
-    pub(super) fn put_change(&self) -> Option<PlannedRequest> {
-        let body = self.put.as_ref()?.body.clone();
+    /// Builds a `PUT` of the item, without the record.
+    pub(super) fn put_change(&self, write: &Write) -> PlannedRequest {
+        let body = write.body.clone();
         let verb = if self.current.is_some() {
             Verb::Change(body)
         } else {
             Verb::Create(body)
         };
-        Some(PlannedRequest::new(&self.key, verb))
+        PlannedRequest::new(&self.key, verb)
+    }
+
+    /// Returns the `PUT` that precedes the routing. A pending feed is left out of it, and out of
+    /// its record, so that a repeat of the apply does not take the missing push for drift.
+    pub(super) fn first_put(&self) -> Option<Write> {
+        let mut write = self.put.clone()?;
+        let Some(feed) = &self.feed else {
+            return Some(write);
+        };
+        if feed.keeps_old_push {
+            return None;
+        }
+
+        // A pause by hand moves to the queue, so that it outlasts an interruption.
+        let push = write.body.as_object_mut()?.remove("push")?;
+        if push["paused"] == true && !self.wanted.is_paused() {
+            write.body["paused"] = true.into();
+        }
+        let digests = &mut write.record.fields;
+        digests.retain(|field, _| field.split('.').next() != Some("push"));
+        write.record.source = None;
+        Some(write)
     }
 
     /// Builds the item's deployment, without the record.

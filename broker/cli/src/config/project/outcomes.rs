@@ -39,6 +39,12 @@ struct QueueRow {
     edited: u64,
 }
 
+impl QueueRow {
+    fn differs(&self) -> bool {
+        self.gained + self.lost + self.edited > 0
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct CountRow {
     name: String,
@@ -106,11 +112,17 @@ impl Outcomes {
         heading + ":"
     }
 
+    /// Returns the queues that gain or lose events, or get edited ones.
+    pub(super) fn changed_queues(&self) -> impl Iterator<Item = &str> {
+        let changed = self.queues.iter().filter(|row| row.differs());
+        changed.map(|row| row.queue.as_str())
+    }
+
     fn listed_queues(&self) -> impl Iterator<Item = &QueueRow> {
         let is_short = self.queues.len() <= UNCHANGED_ROWS_MAX;
         self.queues
             .iter()
-            .filter(move |row| is_short || row.gained + row.lost + row.edited > 0)
+            .filter(move |row| is_short || row.differs())
     }
 
     /// Returns the cells under [`COLUMNS`].

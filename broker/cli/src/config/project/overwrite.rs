@@ -79,8 +79,8 @@ fn to_change(item: &Item) -> Option<PlannedRequest> {
     if item.action == Action::Delete {
         return Some(PlannedRequest::new(&item.key, Verb::Delete));
     }
-    let record = item.put.as_ref()?.record.header();
-    let mut change = item.put_change()?.recording(record);
+    let write = item.put.as_ref()?;
+    let mut change = item.put_change(write).recording(write.record.header());
     change.details = match item.action {
         Action::Keep => None,
         Action::Change => Some(ChangeDetails {

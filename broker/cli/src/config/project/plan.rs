@@ -12,6 +12,7 @@ mod compare;
 mod earlier;
 mod effects;
 mod external;
+mod feeds;
 mod format_5;
 mod jq_versions;
 mod links;
@@ -105,6 +106,7 @@ pub(super) async fn make(
     } else if !options.overwrites_all {
         planner.review_as_single_writes(client, &mut plan).await?;
     }
+    plan.notes.extend(planner.feed_notes(&plan));
     plan.notes.extend(planner.lookup_notes(&plan.items));
     plan.notes.extend(planner.short_window_notes(&plan.items));
 
@@ -168,6 +170,7 @@ impl Planner<'_> {
         plan.units = self.group(items);
         self.mark_lookup_units(items, &mut plan.units);
         together::note_renames(items);
+        feeds::postpone(items, &plan.units);
 
         plan.notes = self.review(client, items, &mut plan.units).await?;
         plan.tables = self.compare_tables(client, items, &plan.units).await?;
@@ -466,6 +469,14 @@ impl Planner<'_> {
             }
         }
 
+        let first_feed = changes.len();
+        for (index, item) in items.iter().enumerate() {
+            if let (Some(_), Some(write)) = (&item.feed, &item.put) {
+                changes.push(item.put_change(write));
+                owners.push((index, Phase::Put));
+            }
+        }
+
         let rights = if self.options.is_for_apply {
             Rights::Write
         } else {
@@ -478,7 +489,12 @@ impl Planner<'_> {
             let (owner, phase) = owners[index];
             let item = &mut items[owner];
             // A resource may stay in use until a rollout has ended, so `apply` still tries it.
-            if phase != Phase::Deletion || !failure::has_code(&error, "in_use") {
+            let code = failure::code(&error);
+            let is_in_use = phase == Phase::Deletion && code == "in_use";
+            // Likewise for the topic of a feed, which the first dry run has checked.
+            let is_early =
+                index >= first_feed && ["topic_not_found", "topic_cycle"].contains(&code);
+            if !is_in_use && !is_early {
                 item.blockers.push(self.refusal(&item.key, &error));
             }
         }
@@ -511,7 +527,7 @@ impl Planner<'_> {
         match (phase, resource) {
             _ if !item.blockers.is_empty() => None,
             (Phase::Put, Some(resource)) => {
-                let body = self.checkable(&item.key, resource, item.put.as_ref()?.body.clone());
+                let body = self.checkable(&item.key, resource, item.first_put()?.body);
                 Some(PlannedRequest::new(&item.key, Verb::Change(body)))
             }
             (Phase::Deployment, Some(resource)) if !self.lacks_component(&item.key, resource) => {

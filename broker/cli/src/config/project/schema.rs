@@ -136,6 +136,10 @@ fn add_short_forms(schemas: &mut Value) {
         }
     }
 
+    let push = &mut schemas["Push"];
+    push["required"] = json!([]);
+    push["anyOf"] = json!([{"required": ["url"]}, {"required": ["topic"]}]);
+
     let subscription = &mut schemas["SubscriptionConfig"];
     subscription["required"] = json!([]);
     let properties = &mut subscription["properties"];
@@ -245,8 +249,11 @@ fn test() -> Value {
     let event = json!({"type": "object", "description": description, "properties": attributes});
     let messages =
         json!({"type": "array", "items": {"type": "object", "properties": {"data": {}}}});
+    let status = json!({"type": "integer", "description": "Default: 200. A 204 gives no event."});
+    let response = object(&json!({"body": {}, "status": status}), &[]);
     let properties = json!({
         "name": {"type": "string"},
+        "responses": map_of(&json!({"anyOf": [response, {"type": "array", "items": response}]})),
         "lookups": map_of(&json!({"anyOf": [rows(), dummies]})),
         "publish": {"type": "array", "items": event},
         "expect": map_of(&messages),

@@ -1,6 +1,8 @@
 //! `millrace test`: runs the tests of a project file in a temporary broker.
 
+mod endpoint;
 mod expectation;
+mod feeds;
 mod run;
 mod sandbox;
 
@@ -14,6 +16,7 @@ use crate::config::listing::{ACCOUNTS, SUBSCRIPTIONS, TOPICS};
 use crate::failure::{self, Problem};
 use crate::output::{self, Output, one_line};
 use expectation::Mismatch;
+use feeds::Feed;
 use run::Fixture;
 use sandbox::Sandbox;
 
@@ -108,7 +111,7 @@ async fn run_environment(mut project: Project, out: Output) -> Result<Vec<Outcom
             has_own_lookups = !case.lookups.is_empty();
         }
 
-        let outcome = run_case(&mut sandbox, &routing, case).await?;
+        let outcome = run_case(&mut sandbox, &project, case).await?;
         if !out.is_json() {
             output::write(output::sanitize_text(&outcome.text()).as_bytes())?;
         }
@@ -118,7 +121,8 @@ async fn run_environment(mut project: Project, out: Output) -> Result<Vec<Outcom
     Ok(outcomes)
 }
 
-/// Removes everything from the project that would reach outside the temporary broker.
+/// Removes everything from the project that would reach outside the temporary broker. Each test
+/// adds the pushes that it runs.
 fn keep_routing(mut project: Project) -> Project {
     let resources = &mut project.resources;
     resources.retain(|key, _| ROUTING.contains(&key.kind.as_str()));
@@ -147,7 +151,7 @@ fn unexpected_result(input: &Input, refusal: Option<Problem>) -> Option<String> 
 async fn run_case(sandbox: &mut Sandbox, project: &Project, case: &Case) -> Result<Outcome> {
     sandbox.create_resources().await?;
     let Sandbox { client, clock, .. } = sandbox;
-    let mut fixture = Fixture::new(project);
+    let mut fixture = Fixture::start(client, project, case).await?;
 
     let mut errors = Vec::new();
     for (number, input) in (1..).zip(&case.events) {
@@ -160,11 +164,19 @@ async fn run_case(sandbox: &mut Sandbox, project: &Project, case: &Case) -> Resu
     fixture.wait(client, clock, case.final_wait_seconds).await?;
     errors.extend(fixture.settle(client, clock).await?);
     errors.extend(fixture.parked(client).await?);
+    errors.extend(fixture.feeds.iter().filter_map(Feed::miscount));
 
     let mut mismatches = Vec::new();
     for (queue, actual) in fixture.into_messages(client).await? {
         let expected = case.expected.get(&queue).map_or(&[][..], Vec::as_slice);
-        let is_fifo = project.resources[&Key::parse(None, "queues", &queue)].body["kind"] == "fifo";
+        let key = Key::parse(None, "queues", &queue);
+        let config = &project.resources[&key].body;
+        if case.runs_push(&key, config) && expected.len() > actual.len() {
+            errors.push(format!(
+                "queue {queue}: its push publishes its messages, so expect them behind its topic"
+            ));
+        }
+        let is_fifo = config["kind"] == "fifo";
         mismatches.extend(Mismatch::find(&queue, expected, &actual, is_fifo));
 
         if let Some(name) = expectation::misplaced_field(&case.events, expected, &actual) {

@@ -14,6 +14,7 @@ pub(in crate::config::project) struct FormerQueue {
     fields: Vec<String>,
     delay_seconds: u64,
     push_url: Option<String>,
+    push_topic: Option<String>,
 }
 
 impl FormerQueue {
@@ -24,11 +25,17 @@ impl FormerQueue {
         if differs("delay_seconds") {
             options.extend(["--delay-seconds".to_owned(), self.delay_seconds.to_string()]);
         }
-        if differs("push.url") {
-            options.extend(match &self.push_url {
-                Some(url) => ["--push-url".to_owned(), url.clone()],
-                None => ["--unset".to_owned(), "push".to_owned()],
+        if self.fields.iter().any(|field| field.starts_with("push.")) {
+            options.extend(match (&self.push_url, &self.push_topic) {
+                (Some(url), _) => ["--push-url".to_owned(), url.clone()],
+                (None, Some(topic)) => ["--push-topic".to_owned(), topic.clone()],
+                (None, None) => ["--unset".to_owned(), "push".to_owned()],
             });
+        }
+        // A queue that has become a relay to the same topic has lost its reply, too.
+        if self.push_url.is_some() && (self.push_topic.is_some() || differs("push.reply")) {
+            let topic = self.push_topic.clone().unwrap_or_default();
+            options.extend(["--push-reply-topic".to_owned(), topic]);
         }
         options
     }

@@ -116,6 +116,8 @@ impl RedoArgs {
             }
             outcome => {
                 self.report(&client, out, &subject, &results, outcome.is_ok())?;
+                let note = async |client: &mut Client| results.note_pushes(client).await;
+                in_account(&mut client, subject.account.as_ref(), note).await;
                 outcome
             }
         }

@@ -6,6 +6,9 @@ use serde_json::{Map, Value};
 
 use super::lookups::{self, Definitions};
 use super::references::{Directory, argument};
+use super::responses::{self, Responses};
+use crate::catalog::queue::feed;
+use crate::config::key::Key;
 use crate::config::project::yaml::{Invalid, Node, Position};
 
 /// The key of an item of `publish` that lets time pass.
@@ -25,10 +28,21 @@ pub(in crate::config::project) struct Case {
     pub(in crate::config::project) events: Vec<Input>,
     /// The rows and dummy secrets that replace those of the file or the broker.
     pub(in crate::config::project) lookups: Definitions,
+    /// What the endpoints of queues with a reply respond.
+    pub(in crate::config::project) responses: BTreeMap<Key, Responses>,
     /// The time that passes after the last event.
     pub(in crate::config::project) final_wait_seconds: u32,
     /// The expected messages by queue. All other queues must stay empty.
     pub(in crate::config::project) expected: BTreeMap<String, Vec<Message>>,
+}
+
+impl Case {
+    /// Returns whether the push of a queue with this configuration runs in the test.
+    pub(in crate::config::project) fn runs_push(&self, queue: &Key, config: &Value) -> bool {
+        let push = &config["push"];
+        let is_paused = config["paused"] == true || push["paused"] == true;
+        (feed::is_relay(push) && !is_paused) || self.responses.contains_key(queue)
+    }
 }
 
 /// An event that a test publishes or sends.
@@ -44,17 +58,20 @@ pub(in crate::config::project) struct Input {
     pub(in crate::config::project) refused: Option<String>,
 }
 
-/// Reads the tests. `is_declared` says whether the file has or uses a resource.
+/// Reads the tests. `is_declared` says whether the file has or uses a resource, and `push_of`
+/// returns the setting `push` of a queue.
 pub(super) fn read(
     tests: &Node,
     directory: &Directory,
     lookups: &Definitions,
     is_declared: &dyn Fn(&str, &str) -> bool,
+    push_of: &dyn Fn(&Key) -> Value,
 ) -> Result<Vec<Case>, Invalid> {
     let reader = Reader {
         directory,
         lookups,
         is_declared,
+        push_of,
     };
     let tests = (1..).zip(tests.items("`tests`")?);
     tests
@@ -67,11 +84,19 @@ struct Reader<'r> {
     /// The lookups that the file defines.
     lookups: &'r Definitions,
     is_declared: &'r dyn Fn(&str, &str) -> bool,
+    push_of: &'r dyn Fn(&Key) -> Value,
 }
 
 impl Reader<'_> {
     fn case(&self, number: usize, test: &Node) -> Result<Case, Invalid> {
-        const KEYS: [&str; 5] = ["name", "lookups", "publish", "expect", "refused"];
+        const KEYS: [&str; 6] = [
+            "name",
+            "lookups",
+            "responses",
+            "publish",
+            "expect",
+            "refused",
+        ];
         let mut entries = test.entries("a test")?.iter();
         if let Some(unknown) = entries.find(|entry| !KEYS.contains(&entry.key.as_str())) {
             let message = format!(
@@ -118,9 +143,20 @@ impl Reader<'_> {
             at: test.at,
             events,
             lookups: lookups::read_for_test(test, self.lookups, self.directory)?,
+            responses: self.responses(test)?,
             final_wait_seconds: wait_seconds,
             expected,
         })
+    }
+
+    fn responses(&self, test: &Node) -> Result<BTreeMap<Key, Responses>, Invalid> {
+        let mut by_queue = BTreeMap::new();
+        for entry in test.entries_of("responses", "`responses`")? {
+            let queue = Key::parse(None, "queues", &entry.key);
+            let responses = responses::read(entry, &(self.push_of)(&queue), self.directory)?;
+            by_queue.insert(queue, responses);
+        }
+        Ok(by_queue)
     }
 
     /// Reads an event. `refused` is the test's error code, which the event's own overrides.

@@ -29,8 +29,10 @@ pub(super) fn find(resources: &BTreeMap<Key, Resource>) -> BTreeMap<Key, Resourc
 
             // A dead-letter queue has the kind of its source.
             match user.body.get("kind") {
-                Some(queue_kind) => needed.push((key, json!({ "kind": queue_kind }))),
-                None => needed.push((key, json!({}))),
+                Some(queue_kind) if kind == QUEUES => {
+                    needed.push((key, json!({ "kind": queue_kind })));
+                }
+                _ => needed.push((key, json!({}))),
             }
         }
 
@@ -84,7 +86,9 @@ pub(super) fn references<'r>(key: &'r Key, body: &'r Value) -> Vec<(&'static str
             names.extend(body["dead_letter"].as_str().map(|queue| (QUEUES, queue)));
             destinations.push(&body["local"]);
         }
-        QUEUES => destinations.push(&body["dead_letter"]),
+        QUEUES => {
+            destinations.extend([&body["dead_letter"], &body["push"], &body["push"]["reply"]]);
+        }
         "schedules" => destinations.push(&body["to"]),
         "notifiers" => destinations.push(body),
         "queue_policies" => names.push((QUEUES, key.name.as_str())),

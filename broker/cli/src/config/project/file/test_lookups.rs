@@ -62,30 +62,55 @@ impl Project {
         Ok(())
     }
 
-    /// Returns the admissions and subscriptions that the events of a test can reach.
+    /// Returns the resources that the events of a test can reach.
     fn reached_by(&self, case: &Case) -> BTreeSet<&Key> {
-        let published = case.events.iter().filter(|input| input.kind == TOPICS);
-        let mut pending =
-            Vec::from_iter(published.map(|input| Key::parse(None, TOPICS, &input.target)));
-        let mut reached =
-            BTreeSet::from_iter(self.resources.keys().filter(|key| pending.contains(key)));
+        let inputs = case.events.iter();
+        let targets = inputs.map(|input| Key::parse(None, input.kind, &input.target));
+        self.reached_from(targets.collect(), case)
+    }
 
-        while let Some(topic) = pending.pop() {
-            let prefix = format!("{}/", topic.name);
-            for (key, resource) in &self.resources {
-                let is_reader = key.kind == SUBSCRIPTIONS
-                    && key.account == topic.account
-                    && key.name.starts_with(&prefix);
-                if is_reader && reached.insert(key) {
-                    let targets = stand_ins::references(key, &resource.body).into_iter();
-                    let topics = targets.filter(|(kind, _)| *kind == TOPICS);
-                    pending.extend(
-                        topics.map(|(kind, name)| Key::parse(key.account.as_deref(), kind, name)),
-                    );
+    /// Returns the resources that events can reach from those in `pending`, in a test. A topic
+    /// counts only if they are published to it, and so pass its admission.
+    pub(in crate::config::project) fn reached_from(
+        &self,
+        mut pending: Vec<Key>,
+        case: &Case,
+    ) -> BTreeSet<&Key> {
+        let mut reached = BTreeSet::new();
+        while let Some(key) = pending.pop() {
+            if key.kind == TOPICS {
+                pending.extend(self.subscriptions_of(&key));
+            }
+            let Some((key, resource)) = self.resources.get_key_value(&key) else {
+                continue;
+            };
+            if !reached.insert(key) {
+                continue;
+            }
+
+            // The first reference of a subscription is its own topic.
+            let is_subscription = key.kind == SUBSCRIPTIONS;
+            let references = stand_ins::references(key, &resource.body).into_iter();
+            for (kind, name) in references.skip(is_subscription.into()) {
+                let target = Key::parse(key.account.as_deref(), kind, name);
+                if is_subscription && kind == TOPICS {
+                    pending.extend(self.subscriptions_of(&target));
+                } else if is_subscription || case.runs_push(key, &resource.body) {
+                    pending.push(target);
                 }
             }
         }
         reached
+    }
+
+    fn subscriptions_of(&self, topic: &Key) -> Vec<Key> {
+        let prefix = format!("{}/", topic.name);
+        let subscriptions = self.resources.keys().filter(|key| {
+            key.kind == SUBSCRIPTIONS
+                && key.account == topic.account
+                && key.name.starts_with(&prefix)
+        });
+        subscriptions.cloned().collect()
     }
 }
 

@@ -18,7 +18,7 @@ use crate::config::project::record::{Digests, LastApplied, digest, digests};
 use crate::config::project::unit::ChangeState;
 
 /// The members of a field that decide who gets its secrets, as JSON Pointers.
-const RECIPIENTS: [&str; 4] = ["/url", "/ca", "/oauth/token_url", "/oauth/ca"];
+const RECIPIENTS: [&str; 5] = ["/url", "/ca", "/reply", "/oauth/token_url", "/oauth/ca"];
 
 /// The fields that connect the broker to another system.
 const ENDPOINTS: [&str; 4] = ["push", "remote", "webhook", "email"];

@@ -297,6 +297,11 @@ impl Planner<'_> {
             {
                 let mut body = planned_body(item, resource);
                 self.state.fill_pins(key, &mut body);
+                if self.is_reviewed_without_push(item)
+                    && let Value::Object(settings) = &mut body
+                {
+                    settings.remove("push");
+                }
                 puts.push((index, PlannedRequest::new(key, Verb::Change(body))));
             }
         }

@@ -1,5 +1,6 @@
 //! Runs the events of one test through a broker, and collects what arrives.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -9,11 +10,13 @@ use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::feeds::{Feed, Progress};
 use crate::client::response::{Cursor, Obstacle, Pages, decode};
 use crate::client::test_clock::TestClock;
 use crate::client::{Client, Endpoint, Payload};
+use crate::config::key::Key;
 use crate::config::listing::SUBSCRIPTIONS;
-use crate::config::project::file::{Input, Message, Project};
+use crate::config::project::file::{Case, Input, Message, Project};
 use crate::failure::Problem;
 use crate::input::values::Subscription;
 use crate::output::{count, one_line};
@@ -50,16 +53,34 @@ pub(super) struct Fixture {
     subscriptions: Vec<Subscription>,
     /// The running subscriptions that process events after the publish has returned.
     asynchronous: Vec<Subscription>,
+    pub(super) feeds: Vec<Feed>,
 }
 
 impl Fixture {
-    pub(super) fn new(project: &Project) -> Self {
+    /// Lists the resources, and starts the pushes that run in this test.
+    pub(super) async fn start(client: &mut Client, project: &Project, case: &Case) -> Result<Self> {
+        // Upstream comes first, so that a poll meets an event on its way through several queues,
+        // and a window behind a push has all its input before its timers fire.
+        let mut resources = Vec::from_iter(&project.resources);
+        if project
+            .bodies()
+            .any(|(key, body)| case.runs_push(key, body))
+        {
+            let reach = |key: &Key| project.reached_from(vec![key.clone()], case).len();
+            resources.sort_by_cached_key(|(key, _)| Reverse(reach(key)));
+        }
+
+        let mut feeds = Vec::new();
         let mut queues = BTreeMap::new();
         let mut subscriptions = Vec::new();
         let mut asynchronous = Vec::new();
-        for (key, resource) in &project.resources {
+        for (key, resource) in resources {
             if key.kind == "queues" {
                 queues.insert(key.full_name(), Vec::new());
+                if case.runs_push(key, &resource.body) {
+                    let responses = case.responses.get(key);
+                    feeds.push(Feed::start(client, key, &resource.body, responses).await?);
+                }
             } else if key.kind == SUBSCRIPTIONS
                 && let Ok(subscription) = key.full_name().parse::<Subscription>()
             {
@@ -69,11 +90,12 @@ impl Fixture {
                 subscriptions.push(subscription);
             }
         }
-        Self {
+        Ok(Self {
             queues,
             subscriptions,
             asynchronous,
-        }
+            feeds,
+        })
     }
 
     /// Lets time pass. The clock stops at each timer, so that its output gets the right time.
@@ -97,6 +119,11 @@ impl Fixture {
             self.collect_messages(client).await?;
 
             let next_timer = self.next_timer(client).await?;
+            let next_stop = next_timer.map_or(end, |(due, _)| due.min(end));
+            if let Some(due) = self.release_delayed(client, clock, next_stop).await? {
+                reached = Some(due);
+                continue;
+            }
             let Some((due, subscription)) = next_timer.filter(|(due, _)| *due <= end) else {
                 return clock.advance_to(end);
             };
@@ -108,6 +135,30 @@ impl Fixture {
             reached = Some(due);
         }
         bail!("timers fired over {WAIT_STEPS_MAX} times in a wait of {seconds} seconds: shorten it")
+    }
+
+    /// Moves the clock to the first delayed message of a push, if that is due before `stop`.
+    /// Returns its time.
+    async fn release_delayed(
+        &self,
+        client: &mut Client,
+        clock: &mut TestClock,
+        stop: Timestamp,
+    ) -> Result<Option<Timestamp>> {
+        let mut pending = Vec::new();
+        for feed in &self.feeds {
+            if let Progress::Idle(Some(due)) = feed.progress(client, None).await? {
+                pending.push((due, feed));
+            }
+        }
+        let first = pending.into_iter().min_by_key(|(due, _)| *due);
+        let Some((due, feed)) = first.filter(|(due, _)| *due < stop) else {
+            return Ok(None);
+        };
+
+        clock.advance_to(due)?;
+        feed.wake(client).await?;
+        Ok(Some(due))
     }
 
     /// Returns the time and the subscription of the earliest pending timer.
@@ -139,12 +190,15 @@ impl Fixture {
         let mut last_due = None;
         for subscription in &self.asynchronous {
             last_due = last_due.max(make_timers_due(client, clock, subscription).await?);
+            if !self.feeds.is_empty() {
+                self.catch_up(client, last_due).await?;
+            }
         }
         self.catch_up(client, last_due).await
     }
 
-    /// Waits until no subscription has an event left, or a timer that is due by `due`. Returns the
-    /// failures at which subscriptions have stopped.
+    /// Waits until no subscription or push has an event left, or a timer that is due by `due`.
+    /// Returns the failures at which they have stopped.
     async fn catch_up(&self, client: &mut Client, due: Option<Timestamp>) -> Result<Vec<String>> {
         let began = Instant::now();
         let mut idle_cursors = None;
@@ -152,6 +206,13 @@ impl Fixture {
             let mut cursors = Vec::new();
             let mut obstacles = Vec::new();
             let mut is_busy = false;
+            for feed in &self.feeds {
+                match feed.progress(client, due).await? {
+                    Progress::Busy => is_busy = true,
+                    Progress::Idle(_) => {}
+                    Progress::Stuck(line) => obstacles.push(line),
+                }
+            }
             for subscription in &self.asynchronous {
                 let cursor: Cursor = client.get_as(subscription.endpoint("cursor")).await?;
                 let next_due = cursor
@@ -179,7 +240,7 @@ impl Fixture {
             }
             ensure!(
                 began.elapsed() < SETTLE_MAX,
-                "the subscriptions did not finish within {SETTLE_MAX:?}"
+                "the subscriptions or pushes did not finish within {SETTLE_MAX:?}"
             );
             idle_cursors = if is_busy { None } else { Some(cursors) };
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -221,6 +282,10 @@ impl Fixture {
         mut self,
         client: &mut Client,
     ) -> Result<BTreeMap<String, Vec<Message>>> {
+        // A delayed message that a push has taken since does not count in its queue.
+        for feed in &self.feeds {
+            self.queues.insert(feed.queue.clone(), Vec::new());
+        }
         self.collect_messages(client).await?;
 
         let mut messages = BTreeMap::new();

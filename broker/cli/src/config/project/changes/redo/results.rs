@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::catalog::queue::feed;
+use crate::client::Client;
 use crate::config::project::outcomes::table;
 use crate::output::count;
 use crate::output::unknown::Unknowns;
@@ -115,6 +117,14 @@ impl Results {
     pub(super) fn unreplaced_queues(&self) -> impl Iterator<Item = &str> {
         let rows = self.queues.iter().filter(|row| row.unreplaced > 0);
         rows.map(|row| row.queue.as_str())
+    }
+
+    /// Notes the calls and events that the queues with a push make of the corrections.
+    pub(super) async fn note_pushes(&self, client: &mut Client) {
+        for row in &self.queues {
+            let replaces = row.retracted + row.consumed > 0;
+            feed::note_repair(client, &row.queue, row.sent, replaces).await;
+        }
     }
 
     pub(super) fn text(&self, title: &str, is_dry: bool, is_finished: bool) -> String {
