@@ -22,10 +22,13 @@ pub struct File {
 const FILES: &[(&str, &str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
 /// Pages that earlier releases served, each with the page that has its content now.
-const MOVED: [(&str, &str); 4] = [
+const MOVED: [(&str, &str); 7] = [
+    ("console-rules", "monitoring-rules"),
+    ("files", "resource-files"),
     ("growing-queue", "troubleshooting"),
     ("missing-event", "troubleshooting"),
     ("operations", "troubleshooting"),
+    ("see-it-run", "console"),
     ("sick-node", "troubleshooting"),
 ];
 

@@ -13,7 +13,7 @@ use crate::rollout::backtest::{BacktestOptions, Condition};
 pub(crate) const HELP: &str = "\
 --deploy moves all pins of the lookup in one change, with the plan, objections and rollout of
 `millrace apply`. A condition of --fail-if is events, changed, rerouted, edited, newly_failing or
-newly_passing, then > or <, then a number or percentage. It applies to each user of the lookup.
+newly_passing, then > or <, then a number or percentage. It applies to each rule that pins it.
 Where it cannot be checked, as without events or at an admission, add --accept unchecked:NAME.
 
 Exit codes: 0 done, 1 an error or a refusal, 3 a condition, an objection or a rollback, 4 a rollout
