@@ -28,7 +28,7 @@ const EXPIRY_TIME: &str = "expirytime";
 /// as the final newline of a message body does. To other JSON readers the tab means nothing.
 const PADDED_DATA: &str = ",\"data\"\t:";
 
-/// A CloudEvent as the broker works with it: attributes parsed, data kept as it came.
+/// A CloudEvent with parsed attributes. Its data is kept as it was received.
 #[derive(Clone, Debug, Default)]
 pub struct Event {
     /// `id`: unique within `source`.
@@ -45,14 +45,13 @@ pub struct Event {
     pub content_type: Option<String>,
     /// `dataschema`: a URI.
     pub schema: Option<String>,
-    /// Extension attributes, in the order in which they came; names are lower-case letters and
-    /// digits.
+    /// Extension attributes, in their original order. Names are lower-case letters and digits.
     pub extensions: Vec<(String, Attribute)>,
     /// The data.
     pub data: Data,
-    /// The CloudEvents JSON text that the event came as, if it came complete in that form: it is
-    /// stored as it is, so that bytes come out as they went in. Must be cleared when anything else
-    /// is changed.
+    /// The original CloudEvents JSON text, if the event arrived complete in that format. It is
+    /// stored unchanged, so consumers get the same bytes. Must be cleared when any other field is
+    /// changed.
     pub text: Option<Bytes>,
 }
 
@@ -62,9 +61,9 @@ pub struct Event {
 pub enum Attribute {
     /// A boolean.
     Boolean(bool),
-    /// A 32-bit integer, as CloudEvents has it.
+    /// A 32-bit integer, the only numeric type of CloudEvents.
     Integer(i32),
-    /// Everything else has a text form.
+    /// Any other type, as its canonical string.
     Text(String),
 }
 
@@ -86,7 +85,7 @@ pub enum Data {
     /// No data.
     #[default]
     None,
-    /// Well-formed JSON text (checked), as it came. It may have white space around the value.
+    /// Validated JSON text, as it was received. It may have white space around the value.
     Json(Bytes),
     /// Text (UTF-8, checked) of another media type, unescaped.
     Text(Bytes),
@@ -95,7 +94,7 @@ pub enum Data {
 }
 
 impl Data {
-    /// The data as bytes; none is empty.
+    /// The data as bytes, which are empty if there is no data.
     #[must_use]
     pub fn bytes(&self) -> Bytes {
         match self {
@@ -156,15 +155,15 @@ impl Event {
         self.extension(DEDUPLICATION_ID).map(Attribute::text)
     }
 
-    /// `partitionkey`: events with the same one belong together. An empty one is none.
+    /// `partitionkey`: groups related events. An empty key counts as absent.
     #[must_use]
     pub fn partition_key(&self) -> Option<std::borrow::Cow<'_, str>> {
         let key = self.extension(PARTITION_KEY).map(Attribute::text);
         key.filter(|key| !key.is_empty())
     }
 
-    /// `priority`: a larger one is more urgent. Anything but a whole number from 0 to
-    /// [`limit::PRIORITY_MAX`] is none.
+    /// `priority`: a larger one is more urgent. Anything but an integer from 0 to
+    /// [`limit::PRIORITY_MAX`] counts as absent.
     ///
     /// [`limit::PRIORITY_MAX`]: crate::limit::PRIORITY_MAX
     #[must_use]
@@ -173,22 +172,22 @@ impl Event {
         priority.filter(|priority| *priority <= crate::limit::PRIORITY_MAX)
     }
 
-    /// The data as a JSON value, when it is JSON nested up to [`limit::DATA_LEVELS_MAX`]: either
-    /// written as JSON, or in base64 with a media type that says so. A number past the range of a
-    /// double is the largest double, and half of a surrogate pair is U+FFFD: one unreadable member
-    /// must not hide the others.
+    /// Parses the data, if it is JSON nested up to [`limit::DATA_LEVELS_MAX`]: either written as
+    /// JSON, or in base64 with a JSON media type. A number beyond the range of a double becomes the
+    /// largest double, and a lone surrogate becomes U+FFFD, so that one unparsable member does not
+    /// hide the others.
     ///
     /// [`limit::DATA_LEVELS_MAX`]: crate::limit::DATA_LEVELS_MAX
     #[must_use]
     pub fn json_data(&self) -> Option<serde_json::Value> {
         match &self.data {
-            Data::Json(bytes) => readable::value(bytes),
-            Data::Binary(bytes) if self.says_json() => readable::value(bytes),
+            Data::Json(bytes) => readable::parse(bytes),
+            Data::Binary(bytes) if self.says_json() => readable::parse(bytes),
             _ => None,
         }
     }
 
-    /// Whether the media type of the data says JSON.
+    /// Whether the data has a JSON media type.
     #[must_use]
     pub fn says_json(&self) -> bool {
         let content_type = self.content_type.as_deref();
@@ -213,16 +212,16 @@ impl Event {
         };
         let mut text = Vec::with_capacity(data_bytes + 256);
         text.extend_from_slice(b"{\"specversion\":\"1.0\"");
-        self.put_attributes(&mut text);
-        self.data.put(&mut text);
+        self.append_attributes(&mut text);
+        self.data.append_to(&mut text);
         text.push(b'}');
         text.into()
     }
 
-    fn put_attributes(&self, text: &mut Vec<u8>) {
-        put(text, "id", &self.id);
-        put(text, "source", &self.source);
-        put(text, "type", &self.kind);
+    fn append_attributes(&self, text: &mut Vec<u8>) {
+        append_member(text, "id", &self.id);
+        append_member(text, "source", &self.source);
+        append_member(text, "type", &self.kind);
         let optional = [
             ("subject", &self.subject),
             ("time", &self.time),
@@ -231,25 +230,25 @@ impl Event {
         ];
         for (name, value) in optional {
             if let Some(value) = value {
-                put(text, name, value);
+                append_member(text, name, value);
             }
         }
         for (name, value) in &self.extensions {
             assert!(is_attribute_name(name), "{name:?} was not checked");
             if let Attribute::Text(value) = value {
-                put(text, name, value);
+                append_member(text, name, value);
             } else {
-                put_name(text, name);
+                append_name(text, name);
                 text.extend_from_slice(value.text().as_bytes());
             }
         }
     }
 }
 
-/// Puts a member behind others. The names of members are lower-case letters, digits and `_`, which
-/// JSON writes as they are.
-fn put(text: &mut Vec<u8>, name: &str, value: &str) {
-    put_name(text, name);
+/// Appends a member after earlier ones. Names need no escaping, since they consist of lower-case
+/// letters, digits and `_`.
+fn append_member(text: &mut Vec<u8>, name: &str, value: &str) {
+    append_name(text, name);
 
     // Without an early exit the check is vectorized, unlike serde_json's.
     let needs_escapes = value.bytes().fold(false, |any, byte| {
@@ -264,14 +263,14 @@ fn put(text: &mut Vec<u8>, name: &str, value: &str) {
     text.push(b'"');
 }
 
-fn put_name(text: &mut Vec<u8>, name: &str) {
+fn append_name(text: &mut Vec<u8>, name: &str) {
     text.extend_from_slice(b",\"");
     text.extend_from_slice(name.as_bytes());
     text.extend_from_slice(b"\":");
 }
 
 impl Data {
-    fn put(&self, text: &mut Vec<u8>) {
+    fn append_to(&self, text: &mut Vec<u8>) {
         match self {
             Self::None => {}
             // The data was validated when it was read. Parsing it again, as a `RawValue` would,
@@ -280,16 +279,16 @@ impl Data {
                 if self.is_padded_json() {
                     text.extend_from_slice(PADDED_DATA.as_bytes());
                 } else {
-                    put_name(text, "data");
+                    append_name(text, "data");
                 }
                 text.extend_from_slice(json);
             }
             Self::Text(bytes) => {
                 let data = std::str::from_utf8(bytes).expect("checked when it was read");
-                put(text, "data", data);
+                append_member(text, "data", data);
             }
             Self::Binary(bytes) => {
-                put_name(text, "data_base64");
+                append_name(text, "data_base64");
                 binary::write(text, bytes);
             }
         }

@@ -110,10 +110,10 @@ impl FilterConfig {
         };
         filter
             .policy(Scope::Message)
-            .is_some_and(Policy::takes_no_values)
+            .is_some_and(Policy::matches_no_values)
     }
 
-    /// What is wrong with the filter; pointers are into the subscription (`/filter/...`).
+    /// Validates the filter. Pointers refer to the subscription (`/filter/...`).
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let checked = Filter::compile_for(self, Purpose::Check);
@@ -149,8 +149,8 @@ impl Filter {
     /// Compiles a configuration.
     ///
     /// # Errors
-    /// What is wrong, with pointers into the subscription (`/filter/...`). Codes: `invalid_filter`,
-    /// and `out_of_range` where a limit is passed.
+    /// The problems, with pointers into the subscription (`/filter/...`). Codes: `invalid_filter`,
+    /// and `out_of_range` where a limit is exceeded.
     pub fn compile(config: &FilterConfig) -> Result<Self, Vec<Problem>> {
         Self::compile_for(config, Purpose::Run)
     }
@@ -206,7 +206,7 @@ impl Filter {
 
         let mut properties = Vec::new();
         policy.each_test(&mut |test| {
-            if !test.takes_absence() {
+            if !test.matches_absence() {
                 properties.push((scope, &*test.place));
             }
         });
@@ -222,12 +222,12 @@ impl Filter {
         }
     }
 
-    /// Whether the filter takes the event, at any cost. A filter on data takes no event whose data
-    /// is not a JSON object.
+    /// Whether the filter matches the event, with an unlimited budget. A filter on data never
+    /// matches data that is not a JSON object.
     #[must_use]
     pub fn matches(&self, event: &Event) -> bool {
         let places = PropertyPaths::of([self]);
-        self.takes_with(event, || places.read(event), &mut Budget::unlimited()) == Ok(true)
+        self.matches_with(event, || places.read(event), &mut Budget::unlimited()) == Ok(true)
     }
 
     /// As [`Filter::matches`], with the values that were read once for all filters. `values` is
@@ -238,24 +238,24 @@ impl Filter {
     ///
     /// # Panics
     /// When `values` was read for other filters.
-    pub fn takes_with<'e, V: Borrow<Values<'e>>>(
+    pub fn matches_with<'e, V: Borrow<Values<'e>>>(
         &self,
         event: &Event,
         values: impl FnOnce() -> V,
         budget: &mut Budget,
     ) -> Result<bool, Exhausted> {
         match &self.rule {
-            Rule::Tags(tags) => tags.take(event, budget),
-            Rule::Keys(keys) => keys.take(event, budget),
-            Rule::Attributes(policy) => policy.takes_attributes(event, budget),
+            Rule::Tags(tags) => tags.matches(event, budget),
+            Rule::Keys(keys) => keys.matches(event, budget),
+            Rule::Attributes(policy) => policy.matches_attributes(event, budget),
             Rule::Values(scope, policy) => {
-                policy.takes_values(*scope, self.absence, values().borrow(), budget)
+                policy.matches_values(*scope, self.absence, values().borrow(), budget)
             }
         }
     }
 }
 
-/// The one rule of the configuration; none when there is a problem with it.
+/// Compiles the configuration's only rule. Returns `None` if it has a problem.
 fn compile_rule(
     config: &FilterConfig,
     purpose: Purpose,
@@ -281,7 +281,7 @@ fn compile_rule(
     }
 }
 
-/// Reports what is wrong with each of `terms`, which stand at `pointer`.
+/// Validates each of `terms`, the list at `pointer`.
 fn check_terms(
     terms: &[String],
     pointer: &str,

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// The end of time: later than every due time.
+    /// The latest timestamp, which is after every due time.
     pub const MAX: Self = Self(u64::MAX);
 
     /// Reads RFC 3339. A time before 1970 reads as the start of 1970, and a time in the last 26

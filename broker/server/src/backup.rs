@@ -59,22 +59,22 @@ pub(crate) struct RestoreArgs {
     node: u64,
 }
 
-/// Takes a backup of a running cluster, or looks at one.
+/// Takes or verifies a backup.
 ///
 /// # Errors
-/// What the broker refuses, or [`Problem`] with the code of what is wrong with the backup.
+/// The broker's error, or a [`Problem`] with the backup.
 pub(crate) fn run(args: BackupArgs) -> Result<()> {
     let out = args.client.output();
     let (sentence, manifest) = match (args.verb, args.to) {
         (Some(BackupVerb::Verify { dir }), _) => {
-            let manifest = millrace_cluster::verify(&dir).map_err(told)?;
+            let manifest = millrace_cluster::verify(&dir).map_err(to_problem)?;
             (format!("{} is intact", dir.display()), manifest)
         }
         (None, Some(to)) if !args.data.is_empty() => {
             permissions::restrict_new_files();
             let report =
                 millrace_cluster::salvage(&args.data, &to, args.salvage, &output::eprint_line)
-                    .map_err(told)?;
+                    .map_err(to_problem)?;
             return out.done(&report::text(&to, &report), &json!(report));
         }
         (None, to) => {
@@ -87,14 +87,14 @@ pub(crate) fn run(args: BackupArgs) -> Result<()> {
     show(out, &sentence, &manifest)
 }
 
-/// Makes the data of a new cluster of one node from a backup.
+/// Creates the data directory of a new single-node cluster from a backup.
 ///
 /// # Errors
-/// [`Problem`] with the code of what is wrong.
+/// A [`Problem`] with the backup or the directory.
 pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
     permissions::restrict_new_files();
     let options = ClusterOptions::new(&args.data, args.node);
-    let restored = millrace_cluster::restore(&args.dir, &options).map_err(told)?;
+    let restored = millrace_cluster::restore(&args.dir, &options).map_err(to_problem)?;
 
     let data = args.data.display();
     let node = args.node;
@@ -123,20 +123,20 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
 
 async fn take(mut client: millrace_cli::client::Client, to: &Path) -> Result<Manifest> {
     permissions::restrict_new_files();
-    let mut writer = BackupWriter::create(to).map_err(told)?;
+    let mut writer = BackupWriter::create(to).map_err(to_problem)?;
     let now = u64::try_from(Timestamp::now().as_millisecond()).ok();
     writer.began_at = now.map(millrace_model::Timestamp);
     let endpoint = Endpoint::of(["v1", "cluster", "backup"]);
     let mut download = client.download(endpoint).await?;
     let bar = output::progress(0, "bytes", "saving");
     while let Some(bytes) = download.next().await? {
-        writer.push(&bytes).map_err(told)?;
+        writer.push(&bytes).map_err(to_problem)?;
         bar.set_length(writer.written());
         bar.set_position(writer.written());
     }
     bar.finish_and_clear();
     let now = Timestamp::now().round(Unit::Second)?;
-    Ok(writer.finish(now.to_string()).map_err(told)?)
+    Ok(writer.finish(now.to_string()).map_err(to_problem)?)
 }
 
 fn show(out: Output, sentence: &str, manifest: &Manifest) -> Result<()> {
@@ -148,7 +148,7 @@ fn show(out: Output, sentence: &str, manifest: &Manifest) -> Result<()> {
 
 /// Converts the error to a problem with a code that `millrace error` explains.
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` wants it")]
-fn told(error: BackupError) -> Problem {
+fn to_problem(error: BackupError) -> Problem {
     if let BackupError::Fault(fault) = &error
         && fault.is_damage()
     {

@@ -1,5 +1,4 @@
-//! `millrace cert`: makes the certificates of a cluster's nodes and of users, and shows what
-//! certificates say.
+//! `millrace cert`: creates and inspects the certificates of nodes and users.
 
 mod user;
 
@@ -20,16 +19,16 @@ use serde_json::{Value, json};
 use crate::output::OutputArg;
 use crate::secret;
 
-/// How long the certificate of an authority is good.
+/// The validity of a CA certificate.
 const AUTHORITY_VALID: Duration = Duration::from_secs(3_650 * 24 * 3_600);
 
-/// How long the certificate of a node is good.
+/// The validity of a node's certificate.
 const NODE_VALID: Duration = Duration::from_secs(365 * 24 * 3_600);
 
-/// A certificate that ends sooner is made anew.
+/// A certificate that expires within this time is renewed.
 const RENEW_FROM: Duration = Duration::from_secs(30 * 24 * 3_600);
 
-/// Names of this machine, which a node always has.
+/// The loopback names, which every node's certificate has.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// What can be done with certificates.
@@ -160,7 +159,7 @@ fn time(seconds: u64) -> Option<String> {
     Some(time.ok()?.to_string())
 }
 
-/// Makes what is missing of an authority and its nodes.
+/// Creates the missing files of a CA and its nodes.
 fn make(dir: &Path, nodes: &BTreeMap<u64, Vec<String>>, output: Output) -> Result<()> {
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let authority = authority(dir)?;
@@ -224,7 +223,7 @@ fn files(dir: &Path, node: u64) -> [PathBuf; 2] {
     ["", "-key"].map(|what| dir.join(format!("node-{node}{what}.pem")))
 }
 
-/// The authority of the directory, made if there is none.
+/// Loads the directory's CA, or creates one.
 fn authority(dir: &Path) -> Result<Authority> {
     let certificate = dir.join("ca.pem");
     let key = dir.join("ca-key.pem");
@@ -238,7 +237,7 @@ fn authority(dir: &Path) -> Result<Authority> {
     Authority::load(&certificate, &key).map_err(|why| anyhow!(why))
 }
 
-/// Makes the certificate of a node, unless it has a good one. Returns whether it made one.
+/// Issues a node's certificate, unless it has a valid one. Returns whether it issued one.
 fn certify(authority: &Authority, dir: &Path, node: u64, hosts: &[String]) -> Result<bool> {
     let [certificate, key] = files(dir, node);
     let mut names = hosts.to_vec();
@@ -246,8 +245,8 @@ fn certify(authority: &Authority, dir: &Path, node: u64, hosts: &[String]) -> Re
     names.sort();
     names.dedup();
 
-    let is_good = is_good_until(dir, &certificate, SystemTime::now() + RENEW_FROM);
-    if is_good && has_names(&certificate, &names) {
+    let is_valid = is_valid_until(dir, &certificate, SystemTime::now() + RENEW_FROM);
+    if is_valid && has_names(&certificate, &names) {
         return Ok(false);
     }
 
@@ -257,8 +256,8 @@ fn certify(authority: &Authority, dir: &Path, node: u64, hosts: &[String]) -> Re
     Ok(true)
 }
 
-/// Whether a file has a certificate of this authority that is good until then.
-fn is_good_until(dir: &Path, file: &Path, until: SystemTime) -> bool {
+/// Whether a file has a certificate of this CA that is still valid at `until`.
+fn is_valid_until(dir: &Path, file: &Path, until: SystemTime) -> bool {
     let Ok(chain) = certificates(file) else {
         return false;
     };
@@ -280,7 +279,7 @@ fn has_names(file: &Path, names: &[String]) -> bool {
     names.iter().all(|name| own.contains(name))
 }
 
-/// The key in a file, made if there is no such file: a key is never replaced.
+/// Reads a key file, or creates it if it is missing. A key is never replaced.
 fn key_of(file: &Path) -> Result<String> {
     if file.exists() {
         return pem::read_key(file).map_err(|why| anyhow!(why));

@@ -27,7 +27,7 @@ pub(crate) fn run(dir: &Path, out: Output) -> anyhow::Result<()> {
     }
 
     let mut options = ClusterOptions::new(dir, 1);
-    // Tests of upgrades leave data of that version; its formats are those of the newest.
+    // Upgrade tests write this format version, whose encodings equal those of the newest.
     options.format_version_max = FormatVersion::REHEARSAL;
     let reports = millrace_cluster::check(&options)
         .with_context(|| format!("{} failed the check", dir.display()))?;

@@ -6,7 +6,7 @@ use millrace_cli::failure::Usage;
 use millrace_cli::output;
 use millrace_gateway::{CODES, Code, REASONS};
 
-/// Codes of what commands find out by themselves, without asking a broker.
+/// Codes of errors that commands detect locally, without a broker.
 #[rustfmt::skip]
 pub(crate) const FOUND: &[Code] = &[
     found("backup_damaged", "The backup is corrupt.")
@@ -41,7 +41,7 @@ pub(crate) fn explain(name: &str) -> Result<()> {
     output::write(text.as_bytes())
 }
 
-/// What to do about a code.
+/// Returns the remedy for a code.
 pub(crate) fn fix(name: &str) -> Option<&'static str> {
     find(name).map(|code| code.fix)
 }
@@ -51,7 +51,7 @@ fn find(name: &str) -> Option<&'static Code> {
     codes.find(|code| code.name == name)
 }
 
-/// Where one meets the code: the status of an answer, or a list.
+/// Describes where the code appears: with an HTTP status, or in a list.
 pub(crate) fn place(code: &Code) -> String {
     let is_found = FOUND.iter().any(|found| found.name == code.name);
     match StatusCode::from_u16(code.status) {

@@ -1,4 +1,4 @@
-//! The command line as a whole: the commands of all rooms, one definition.
+//! Combines the commands of all crates into one command line.
 
 mod early;
 mod help;
@@ -98,26 +98,26 @@ enum ConfigCommand {
     Show(ShowArgs),
 }
 
-/// Reads the command line, runs the command, reports its failure on standard error, and gives the
-/// exit code: 0 fine, 1 failed, 2 usage.
+/// Parses the command line, runs the command, and reports a failure on standard error. The exit
+/// code is 0 for success, 1 for a failure, and 2 for a usage error.
 pub(crate) fn run() -> ExitCode {
     let words: Vec<OsString> = std::env::args_os().collect();
     match read(definition(), &words) {
         Ok(cli) => dispatch(cli.command).unwrap_or_else(|error| failure::report(&error, code::fix)),
         Err(error) => {
-            // What cannot be printed cannot be reported either.
+            // A failure to print cannot be reported.
             let _ = error.print();
             ExitCode::from(if error.use_stderr() { 2 } else { 0 })
         }
     }
 }
 
-/// The command line as it was typed.
+/// Parses the command line.
 ///
 /// # Errors
-/// The help that was asked for, or what is wrong, with the right word where we know it.
+/// The requested help, or a usage error with a suggestion where one is known.
 fn read(mut command: clap::Command, words: &[OsString]) -> Result<Cli, clap::Error> {
-    let words = &early::behind_the_command(&command, words);
+    let words = &early::move_after_command(&command, words);
     let matches = command.try_get_matches_from_mut(words).or_else(|error| {
         let split = mistakes::split_subscription(&error, words).ok_or(error)?;
         command.try_get_matches_from_mut(split)
@@ -133,7 +133,7 @@ fn read(mut command: clap::Command, words: &[OsString]) -> Result<Cli, clap::Err
 
 /// The definition of the command line.
 fn definition() -> clap::Command {
-    help::without_succeeded(whole_definition())
+    help::without_superseded(whole_definition())
 }
 
 /// As [`definition`], with the older commands that only the reference lists.

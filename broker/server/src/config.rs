@@ -36,7 +36,7 @@ pub(crate) use members::Members;
 pub(crate) use secret_url::SecretUrl;
 pub(crate) use show::{ShowArgs, show};
 
-/// Most threads that serve requests: more than any machine has cores that this would fill.
+/// The maximum number of request threads.
 const THREADS_MAX: usize = 256;
 
 /// Longest time that an idle connection may stay open, in seconds: a day.
@@ -52,12 +52,11 @@ const HISTORY_BYTES: usize = 128 * 1024 * 1024;
 /// Least and most memory for plugin instances, in bytes. One instance must not be able to fill it.
 const PLUGIN_MEMORY_BYTES: RangeInclusive<usize> = 2 * limit::PLUGIN_MEMORY_BYTES_MAX..=16 << 30;
 
-/// Everything that `millrace serve` can be told. `millrace.example.toml` shows every key with its
-/// default.
+/// The settings of `millrace serve`. `millrace.example.toml` shows every key with its default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
-    /// Directory that holds everything the broker keeps. Created when missing.
+    /// The data directory. Created if it is missing.
     pub(crate) data: PathBuf,
     /// File of resources that is applied before the node reports ready.
     pub(crate) apply: Option<PathBuf>,
@@ -65,22 +64,22 @@ pub(crate) struct Config {
     pub(crate) apply_env: Option<String>,
     /// Seconds after SIGTERM in which the node reports that it is not ready, and still serves.
     pub(crate) drain_seconds: u64,
-    /// Address for clients. Port 0 takes a free one.
+    /// Address for clients. Port 0 picks a free port.
     pub(crate) listen: ListenAddress,
     /// Number of this node in its cluster, from 1.
     pub(crate) node: u64,
     /// Address for the other nodes of the cluster.
     pub(crate) peer_listen: ListenAddress,
-    /// Certificate that this node shows to the others (PEM); without one, the nodes talk without
-    /// encryption. This file and the next two may change while the broker runs.
+    /// Certificate that this node presents to its peers (PEM). Without one, peer traffic is not
+    /// encrypted. This file and the next two are reloaded when they change.
     pub(crate) peer_cert: Option<PathBuf>,
     /// Key of that certificate (PEM).
     pub(crate) peer_key: Option<PathBuf>,
-    /// Authority that signs the certificates of all nodes (PEM).
+    /// CA that signs the certificates of all nodes (PEM).
     pub(crate) peer_ca: Option<PathBuf>,
-    /// Whether nodes that do not encrypt are talked to, too.
+    /// Whether unencrypted peer connections are allowed.
     pub(crate) allow_plaintext_peers: bool,
-    /// The first members of the cluster; empty for a node alone. It counts at the first start.
+    /// The initial members of the cluster; empty for a single node. Used only at the first start.
     pub(crate) cluster: Members,
     /// Peer address of a member through which this node joins, unless `cluster` lists the node.
     pub(crate) join: Option<ListenAddress>,
@@ -88,89 +87,84 @@ pub(crate) struct Config {
     pub(crate) advertise: Option<ListenAddress>,
     /// Failure domain of this node.
     pub(crate) zone: Option<String>,
-    /// The newest format to read and write; lower than the broker's own to upgrade a cluster node
-    /// by node and to keep the way back open. When none is given, the broker's own.
+    /// The newest format to read and write. A lower one keeps a rolling upgrade reversible.
+    /// Defaults to the newest that the broker supports.
     pub(crate) format_version_max: Option<u16>,
-    /// How many data groups the cluster is created with; 1 when none is given. It counts at the
-    /// first start.
+    /// The number of data groups in a new cluster; 1 by default. Used only at the first start.
     pub(crate) groups: Option<u32>,
     /// Whether this node turns balancing on.
     pub(crate) balance: bool,
     /// Whether the start puts the cluster on hold.
     pub(crate) hold: bool,
-    /// Threads that serve requests; when none is given, one for each core but one.
+    /// The number of request threads. Defaults to the number of cores minus one.
     pub(crate) threads: Option<usize>,
-    /// How senders write the values of `ce-` headers.
+    /// The encoding of `ce-` header values.
     pub(crate) ce_headers: CeHeaders,
-    /// How long a client's connection may stay open between two requests, in seconds. Longer than
-    /// the load balancer before the broker keeps it, or requests meet a closed connection now and
-    /// then.
+    /// Idle timeout of client connections, in seconds. It must exceed that of a load balancer in
+    /// front of the broker, or some requests are sent on closed connections.
     pub(crate) idle_timeout_seconds: u64,
     /// Origins of web pages that may use the broker, such as `https://example.com`, or `*` for all
     /// (CORS).
     pub(crate) cors_origins: Vec<String>,
-    /// Whether the web console is left out.
+    /// Whether the web console is disabled.
     pub(crate) no_console: bool,
-    /// Whether the documentation is left out.
+    /// Whether the built-in documentation is disabled.
     pub(crate) no_docs: bool,
     /// Networks that queues may push to although they are not public.
     pub(crate) push_allow: Vec<IpNet>,
-    /// Those of them whose responses a push may publish.
+    /// Those of these networks whose responses a push may publish.
     pub(crate) reply_allow: Vec<IpNet>,
     /// HTTP proxy for the broker's own requests, or `env` for that of the environment.
     pub(crate) outgoing_proxy: Option<SecretUrl>,
     /// Domains, addresses and networks that are reached without the proxy.
     pub(crate) no_proxy: Vec<String>,
-    /// Mail server by which notifiers write to people, with the password of the broker.
+    /// SMTP server for email notifiers. The URL may contain a password.
     pub(crate) smtp_url: Option<SecretUrl>,
     /// The sender of e-mails: an address, or a name with an address in angle brackets.
     pub(crate) smtp_from: Option<String>,
-    /// What notifications call the cluster.
+    /// The cluster's name in notifications.
     pub(crate) cluster_name: Option<String>,
     /// Whether this node sends no notifications.
     pub(crate) no_notifications: bool,
-    /// Whether the APIs of other services are served, too, for their SDKs.
+    /// Whether the compatible APIs (SQS, SNS and others) are served.
     pub(crate) other_apis: bool,
-    /// Address for these APIs, if they are not to be at that for clients.
+    /// A separate address for the compatible APIs.
     pub(crate) other_apis_listen: Option<ListenAddress>,
-    /// The account that clients of AWS are told of: 12 digits.
+    /// The account ID that is reported to AWS SDKs: 12 digits.
     pub(crate) aws_account: String,
-    /// Whether clients of SQS have to wait where SQS lets them wait for a minute.
+    /// Whether to also reject harmless requests that SQS rejects, such as a repeated purge.
     pub(crate) aws_strict: bool,
-    /// Where clients reach the broker, if that is not the address that they ask: behind a proxy.
+    /// The public URL of a broker behind a proxy. Defaults to the host of each request.
     pub(crate) public_url: Option<String>,
-    /// File with the tokens of operators, one a line; without one, everybody who reaches the broker
-    /// may do everything. The file may change while the broker runs.
+    /// File of operator tokens, one per line. Without one, all clients have full access. It is
+    /// reloaded when it changes.
     pub(crate) operator_tokens: Option<PathBuf>,
-    /// File with the secrets that all nodes share, one a line, from which those of access keys
-    /// follow. A node alone has its own below `data`. The file may change while the broker runs.
+    /// File of the secrets that all nodes share, one per line. The secrets of access keys are
+    /// derived from them. A single node generates one in `data`. It is reloaded when it changes.
     pub(crate) shared_secrets: Option<PathBuf>,
-    /// File with the identity providers whose tokens are taken, too. It may change while the broker
-    /// runs.
+    /// File of the identity providers whose tokens are accepted. It is reloaded when it changes.
     pub(crate) identity_providers: Option<PathBuf>,
-    /// File with the public keys of those whose plugins are taken (PEM); without one, plugins need
-    /// no signature.
+    /// File of the public keys that may sign plugins (PEM). Without one, plugins need no signature.
     pub(crate) plugin_keys: Option<PathBuf>,
-    /// Whether other machines may reach a broker that wants no token.
+    /// Whether other machines may reach a broker that requires no authentication.
     pub(crate) allow_no_auth: bool,
-    /// Certificate for clients, with those of its authorities (PEM); without one, nothing is
-    /// encrypted. The files may change while the broker runs.
+    /// The server's certificate chain (PEM). Without one, client traffic is not encrypted. It and
+    /// its key are reloaded when they change.
     pub(crate) tls_cert: Option<PathBuf>,
     /// Key of the certificate (PEM).
     pub(crate) tls_key: Option<PathBuf>,
-    /// Whether the broker makes a certificate for itself, below `data`.
+    /// Whether the broker generates a self-signed certificate in `data`.
     pub(crate) tls_self_signed: bool,
-    /// Authorities that sign the certificates of users (PEM); without one, users have tokens alone.
-    /// The file may change while the broker runs.
+    /// CAs for client certificates (PEM). Without one, users authenticate only with tokens. The
+    /// file is reloaded when it changes.
     pub(crate) client_ca: Option<PathBuf>,
-    /// Lists of the certificates of users that were revoked (PEM). The file may change while the
-    /// broker runs.
+    /// Revocation lists for client certificates (PEM). The file is reloaded when it changes.
     pub(crate) client_crl: Option<PathBuf>,
-    /// Memory for the past of queues and topics, in bytes; 0 remembers nothing.
+    /// Memory for the metric history, in bytes; 0 disables it.
     pub(crate) history_bytes_max: usize,
     /// Memory for all plugin instances, running and idle, in bytes.
     pub(crate) plugin_memory_bytes_max: usize,
-    /// Form of the log on standard error.
+    /// Format of the log on standard error.
     pub(crate) log_format: LogFormat,
 }
 
@@ -427,8 +421,8 @@ where
     Err(Usage::new(format!("{key}: must be {least} to {most}")))
 }
 
-/// Whether a text is an origin as browsers send it: scheme, host in small letters and port, and
-/// nothing behind.
+/// Whether a text is an origin as browsers send it: a scheme, a lower-case host and a port, without
+/// a path.
 fn is_origin(text: &str) -> bool {
     let Ok(uri) = text.parse::<Uri>() else {
         return false;
@@ -438,7 +432,7 @@ fn is_origin(text: &str) -> bool {
     is_whole && !text.contains(['@', '*']) && text == text.to_ascii_lowercase()
 }
 
-/// Names the file and the setting that are wrong, and what would be right.
+/// Converts an error to a message with the file, the setting and the expected value.
 fn describe(error: &figment::Error) -> Usage {
     let origin = error.origins().first();
     let source = origin.and_then(|origin| origin.metadata.source.as_ref());

@@ -1,4 +1,4 @@
-//! `millrace console`: a broker that is elsewhere, in a browser.
+//! `millrace console`: serves the web console for a bundle from `doctor bundle`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -24,10 +24,10 @@ pub(crate) struct ConsoleArgs {
     listen: SocketAddr,
 }
 
-/// Shows a bundle until the user stops it.
+/// Serves a bundle until the user stops the command.
 ///
 /// # Errors
-/// The file is no bundle, or the address cannot be listened on.
+/// The file is not a bundle, or the address cannot be bound.
 pub(crate) fn run(args: &ConsoleArgs) -> Result<()> {
     let file = args.bundle.display();
     let text = millrace_trust::text::read(&args.bundle)?;

@@ -1,12 +1,12 @@
-//! How many files, sockets among them, this process may have open.
+//! The limit on open file descriptors.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The limit that macOS grants every process.
 const OPEN_MAX: u64 = 10_240;
 
-/// Raises the limit of this process and of those that it starts to what the system allows, and
-/// gives it. Shells commonly begin with 1,024, which a few clients use up.
+/// Raises the soft limit of this process and its children to the system's maximum, and returns it.
+/// Shells commonly start with 1,024, which a few clients use up.
 pub(crate) fn raise_limit() -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {

@@ -1,8 +1,8 @@
 //! The `millrace` binary: the broker (`serve`, `check`, `cert`), the commands that speak HTTP to
 //! one (`millrace_cli`), and the load generator (`millrace_bench`).
 //!
-//! It holds no broker logic: rules, disk, agreement and HTTP live in their own rooms, and this one
-//! starts and stops them.
+//! It has no broker logic. The state machine, storage, consensus and HTTP are in their own crates,
+//! which this one starts and stops.
 
 #[cfg(test)]
 mod allocations;

@@ -7,13 +7,13 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::test_host;
 
-/// Starts the runtime of `serve`, and of the floor server that `bench` measures the broker against:
-/// so many workers, or one for each core but one.
+/// Starts the runtime of `serve`, and of the floor server that `bench` measures the broker against.
+/// It has `threads` workers, by default the number of cores minus one.
 ///
-/// The core that is left is for the writer of the log, the tables' threads, the kernel's share of
-/// the network, and whoever else is on the machine. On two cores one worker needs a fifth less
-/// processor time for an event than two, between which requests move from core to core, and has
-/// shorter tails; see `broker/docs/internals/speed.md`.
+/// The remaining core is for the log writer, the tables' threads, the kernel's networking, and
+/// other processes. On two cores, one worker needs a fifth less CPU time per event than two,
+/// between which requests migrate, and has a lower tail latency; see
+/// `broker/docs/internals/speed.md`.
 ///
 /// # Errors
 /// When the operating system refuses the threads.

@@ -43,7 +43,7 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
     let mut config = Config::load(args)?;
     let startup = apply::read(&config)?;
 
-    // Before anything is written to a directory that is not ours to change.
+    // Refuse a data directory in an unsupported format before anything is written to it.
     let newest = config
         .format_version_max
         .map_or(FormatVersion::MAX, FormatVersion);

@@ -1,4 +1,4 @@
-//! The contents of the site, as `broker/docs/README.md` has them.
+//! The site's table of contents, parsed from `broker/docs/README.md`.
 
 use std::path::Path;
 
@@ -17,17 +17,17 @@ pub(crate) struct Page {
     pub(crate) source: String,
     /// The file of the site, as `api.html`.
     pub(crate) file: String,
-    /// What the contents call the page.
+    /// The page's title in the contents.
     pub(crate) title: String,
     /// What the page is about, in a few words.
     pub(crate) about: String,
 }
 
-/// Where a link leads.
+/// The target of a link.
 pub(crate) enum Target {
-    /// To this address, as a browser takes it.
+    /// A URL that a browser can follow.
     Address(String),
-    /// To a file of the repository that is no page of the site.
+    /// A file of the repository that is not a page of the site.
     Source(String),
 }
 
@@ -63,8 +63,8 @@ impl Contents {
         std::iter::once(&self.index).chain(pages)
     }
 
-    /// Where a link of a page leads. A link to a file that does not exist stays as it is, and the
-    /// test finds it.
+    /// Resolves a link of a page. A link to a missing file is left unchanged, so that the test
+    /// finds it.
     pub(crate) fn target(&self, root: &Path, from: &Page, link: &str) -> Target {
         let (path, anchor) = link.split_at(link.find('#').unwrap_or(link.len()));
         if path.is_empty() || path.contains(':') {
@@ -88,7 +88,7 @@ impl Page {
         let parts: Vec<&str> = source.rsplit('/').collect();
         let name = match (source, parts[0]) {
             (INDEX, _) => "index".to_owned(),
-            // A folder's page is called as the folder.
+            // A folder's README is named after the folder.
             (_, "README.md") => parts[1].to_owned(),
             (_, file) => file.trim_end_matches(".md").to_lowercase(),
         };
@@ -108,7 +108,7 @@ fn item(line: &str) -> Option<Page> {
     Some(Page::new(&beside(INDEX, path), title, about))
 }
 
-/// The path of a link in a file, from the root of the repository on.
+/// Resolves a link in a file to a path from the root of the repository.
 fn beside(file: &str, link: &str) -> String {
     let mut parts: Vec<&str> = file.split('/').collect();
     parts.pop();

@@ -1,4 +1,4 @@
-//! What surrounds each page: the contents beside it, its own headings, and the pages next to it.
+//! The layout of a page: the navigation, the list of its headings, and links to its neighbours.
 
 use pulldown_cmark::HeadingLevel;
 
@@ -35,8 +35,7 @@ pub(crate) fn page(
     html
 }
 
-/// All pages by chapter. The chapter of the page is open, and on the page with the contents the
-/// first one.
+/// Lists all pages by chapter. The page's chapter is expanded; on the index, the first one is.
 fn navigation(contents: &Contents, page: &Page) -> String {
     let is_index = page.file == contents.index.file;
     let chapters = contents.chapters.iter().enumerate().map(|(at, chapter)| {
@@ -61,7 +60,7 @@ fn navigation(contents: &Contents, page: &Page) -> String {
     chapters.collect()
 }
 
-/// The list of what is on the page.
+/// Lists the page's headings.
 fn headings(rendered: &Rendered) -> String {
     let parts = rendered.parts.iter();
     let shown = parts.filter(|part| part.level == HeadingLevel::H2);
@@ -78,7 +77,7 @@ fn headings(rendered: &Rendered) -> String {
     }
 }
 
-/// Links to the page before and to the one behind.
+/// Links to the previous and the next page.
 fn neighbours(contents: &Contents, page: &Page) -> String {
     let pages: Vec<&Page> = contents.pages().collect();
     let at = pages.iter().position(|other| other.file == page.file);

@@ -1,8 +1,8 @@
-//! Makes the site: an HTML page of each Markdown file that `broker/docs/README.md` names, an index
-//! for the search, the pictures, the style and the script.
+//! Generates the site: an HTML page for each Markdown file that `broker/docs/README.md` lists, the
+//! search index, the images, the style sheet and the script.
 //!
-//! The site is made while the broker is compiled, so nobody commits HTML, and whoever writes a page
-//! runs no other tool. A dead link does not stop the build: a test of this crate finds it.
+//! This runs as a build script, so no HTML is committed, and authors need no other tool. A dead
+//! link does not stop the build: a test of this crate finds it.
 
 mod contents;
 mod layout;
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use contents::Contents;
 
-/// The colours and the type are those of the console.
+/// The site uses the console's colours and fonts.
 const TOKENS: &str = "broker/console/web/src/tokens.css";
 
 const MARK: &str = "broker/console/web/public/mark.svg";
@@ -68,7 +68,7 @@ fn images(root: &Path) -> impl Iterator<Item = (String, Vec<u8>)> {
     })
 }
 
-/// A file of the repository, which is read again when it changes.
+/// Reads a file of the repository, and makes Cargo rerun the build when it changes.
 fn read(root: &Path, path: &str) -> String {
     let path = root.join(path);
     println!("cargo::rerun-if-changed={}", path.display());

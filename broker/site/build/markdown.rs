@@ -7,13 +7,13 @@ use pulldown_cmark::{CodeBlockKind, Event, HeadingLevel, Options, Parser, Tag, T
 
 use crate::contents::Target;
 
-/// A page, less what surrounds it.
+/// A rendered page, without its layout.
 pub(crate) struct Rendered {
     pub(crate) html: String,
     pub(crate) parts: Vec<Part>,
 }
 
-/// A heading and what stands below it.
+/// A heading and the text below it.
 pub(crate) struct Part {
     pub(crate) level: HeadingLevel,
     /// The anchor.
@@ -25,7 +25,7 @@ pub(crate) struct Part {
 /// Longer code in tables may be broken, so that the table fits.
 const CODE_CHARS_MAX: usize = 22;
 
-/// The page of a Markdown text. `target` tells where a link leads.
+/// Renders a Markdown text. `target` resolves its links.
 pub(crate) fn render(text: &str, target: &dyn Fn(&str) -> Target) -> Rendered {
     let mut writer = Writer {
         target,
@@ -63,16 +63,16 @@ struct Writer<'a> {
     target: &'a dyn Fn(&str) -> Target,
     events: Vec<Event<'a>>,
     parts: Vec<Part>,
-    /// How often each anchor was wanted.
+    /// How often each anchor has occurred.
     anchors: BTreeMap<String, u32>,
     /// Where the heading that is being written began.
     heading: Option<usize>,
     table: Table,
-    /// The mark of the block of code that is being written.
+    /// The language tag of the current code block.
     code: Option<String>,
-    /// Whether commands came right before: the next block of text is what they print.
+    /// Whether the previous block had commands, so that a text block is their output.
     has_commands: bool,
-    /// Whether the link that is being written leads to no page.
+    /// Whether the current link points to a source file instead of a page.
     is_source: bool,
 }
 
@@ -84,7 +84,7 @@ impl<'a> Writer<'a> {
     fn take(&mut self, event: Event<'a>) {
         let was_command = std::mem::take(&mut self.has_commands);
         match event {
-            // Comments are for whoever reads the source.
+            // HTML comments are only for readers of the source.
             Event::Html(_) | Event::InlineHtml(_) => {}
             Event::Start(Tag::HtmlBlock) | Event::End(TagEnd::HtmlBlock) => {}
             Event::Start(Tag::Heading { .. }) => self.start_heading(),
@@ -127,11 +127,11 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Adds to the text that the search knows.
+    /// Adds text to the search index.
     fn note(&mut self, text: &str) {
         let label = self.table.labels.last_mut();
         let part = match (label, self.parts.last_mut()) {
-            // The first row of a table says nothing to whoever searches.
+            // A table's header row is not worth indexing.
             (Some(label), _) if self.table.is_head => label,
             (_, None) => return,
             (_, Some(part)) if self.heading.is_some() => &mut part.title,
@@ -205,7 +205,7 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// Whoever uses the keyboard can scroll what is too wide.
+    /// Starts a code block. It is focusable, so that keyboard users can scroll it.
     fn start_code(&mut self, kind: &CodeBlockKind<'_>, was_command: bool) {
         let mark = match kind {
             CodeBlockKind::Fenced(mark) => mark.to_string(),
@@ -217,7 +217,7 @@ impl<'a> Writer<'a> {
         self.code = Some(mark);
     }
 
-    /// Writes a part of a table; tells whether the event was one.
+    /// Writes a part of a table. Returns `false` if the event is not one.
     fn cell(&mut self, event: &Event<'_>) -> bool {
         let table = &mut self.table;
         let html = match event {
@@ -251,7 +251,7 @@ impl<'a> Writer<'a> {
                 format!("<td data-label=\"{label}\">")
             }
             Event::End(TagEnd::TableCell) if !table.is_head => "</td>".to_owned(),
-            // A cell without a word is no heading.
+            // An empty cell is not a header cell.
             Event::End(TagEnd::TableCell) if table.labels.last().is_some_and(String::is_empty) => {
                 self.events.pop();
                 "<td></td>".to_owned()
@@ -298,7 +298,7 @@ pub(crate) fn escaped(text: &str) -> String {
     escaped
 }
 
-/// Code that a browser may break where its parts end.
+/// Adds line-break opportunities between the parts of inline code.
 fn breakable(code: &str) -> String {
     let code = code.replace('/', "/<wbr>").replace('_', "_<wbr>");
     code.replace(' ', " <wbr>").replace(',', ",<wbr>")

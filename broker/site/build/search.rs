@@ -1,4 +1,4 @@
-//! The index for the search, which a browser loads when somebody searches.
+//! The search index, which a browser loads on the first search.
 
 use crate::contents::Page;
 use crate::markdown::Part;
@@ -27,7 +27,7 @@ impl Index {
     }
 }
 
-/// A text as JSON has it.
+/// Encodes a text as a JSON string.
 fn quoted(text: &str) -> String {
     let mut quoted = "\"".to_owned();
     for letter in text.chars() {

@@ -1,8 +1,8 @@
-//! The documentation as a web site: the files that a browser loads, as they are in the program.
+//! The documentation as a static web site, embedded in the binary.
 //!
-//! `build` makes them from the Markdown of `broker/docs` while the crate is compiled. All links are
-//! relative, so that the files work on any web server. This crate knows nothing of HTTP: the
-//! gateway serves the files.
+//! The build script generates the files from the Markdown of `broker/docs`. All links are relative,
+//! so that the files work on any web server. This crate knows nothing of HTTP: the gateway serves
+//! the files.
 
 /// The page with the contents.
 pub const INDEX: &str = "index.html";
@@ -14,7 +14,7 @@ pub struct File {
     pub name: &'static str,
     /// The content.
     pub bytes: &'static [u8],
-    /// Another text has another digest.
+    /// A digest of the content.
     pub digest: &'static str,
 }
 

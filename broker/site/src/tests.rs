@@ -1,4 +1,4 @@
-//! The site as it is in the program: every page is there, and every link leads somewhere.
+//! Checks that the embedded site has every page, and no dead link.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -102,7 +102,7 @@ fn has_anchor(page: &str, anchor: &str) -> bool {
     html.is_some_and(|html| values(html, " id=\"").any(|id| id == anchor))
 }
 
-/// What stands in quotes behind each `start`.
+/// Returns the quoted value after each occurrence of `start`.
 fn values<'a>(html: &'a str, start: &'a str) -> impl Iterator<Item = &'a str> {
     let parts = html.split(start).skip(1);
     parts.filter_map(|part| part.split('"').next())

@@ -1,4 +1,4 @@
-//! Makes certificates for the nodes of a cluster, and for clients.
+//! Issues certificates for the nodes of a cluster, and for clients.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -13,8 +13,8 @@ use x509_parser::certificate::X509Certificate;
 
 use crate::certificate::{chain, node_name, parse};
 
-/// Certificates begin so long before they are made, since clocks of machines differ.
-const EARLIER: Duration = Duration::from_secs(3_600);
+/// How far certificates are backdated, to allow for clock skew.
+const BACKDATE: Duration = Duration::from_secs(3_600);
 
 /// Longest common name that certificates may have (RFC 5280).
 const COMMON_NAME_BYTES_MAX: usize = 64;
@@ -22,10 +22,10 @@ const COMMON_NAME_BYTES_MAX: usize = 64;
 /// Bytes of a serial number.
 const SERIAL_BYTES: usize = 16;
 
-/// Whoever signs the certificates of a cluster's nodes, or of clients.
+/// A certificate authority (CA) for a cluster's nodes, or for clients.
 pub struct Authority(pub(crate) Issuer<'static, KeyPair>);
 
-/// Makes a key (P-256, PEM).
+/// Generates a private key (P-256, PEM).
 ///
 /// # Errors
 /// When the system's random number generator failed.
@@ -35,13 +35,13 @@ pub fn new_key() -> Result<String, String> {
 }
 
 impl Authority {
-    /// Makes the certificate (PEM) of a new authority with this key. It is good until then.
+    /// Creates the self-signed certificate (PEM) of a new CA, valid until `until`.
     ///
     /// # Errors
-    /// When this is no key.
+    /// When `key` is not a valid private key.
     pub fn certificate(key: &str, until: SystemTime) -> Result<String, String> {
-        let serial = random()?;
-        let mut certificate = basic(serial, until);
+        let serial = random_serial()?;
+        let mut certificate = base_params(serial, until);
         let name = format!("millrace cluster {}", HEXLOWER.encode(&serial[..4]));
         certificate
             .distinguished_name
@@ -52,8 +52,7 @@ impl Authority {
         Ok(made.map_err(|error| error.to_string())?.pem())
     }
 
-    /// The authority whose certificate is in this file, perhaps among others, and whose private key
-    /// is `key`.
+    /// Loads the CA whose private key is `key`. The file may contain other certificates too.
     ///
     /// # Errors
     /// A message that describes the problem with the file; also when none of its certificates has
@@ -74,11 +73,11 @@ impl Authority {
         Ok(Self(issuer.map_err(|error| format!("{file}: {error}"))?))
     }
 
-    /// Makes the certificate (PEM) of a node with this key, good until then. Other nodes and
-    /// clients find the node under `hosts`, names and addresses; nodes know it by its number.
+    /// Issues a node's certificate (PEM), valid until `until`. It names the node's number, and the
+    /// host names and addresses in `hosts`.
     ///
     /// # Errors
-    /// When a name cannot stand in a certificate, or this is no key.
+    /// When a host is not valid in a certificate, or `key` is not a valid private key.
     pub fn certify(
         &self,
         node: u64,
@@ -86,7 +85,7 @@ impl Authority {
         key: &str,
         until: SystemTime,
     ) -> Result<String, String> {
-        let mut certificate = basic(random()?, until);
+        let mut certificate = base_params(random_serial()?, until);
         let name = node_name(node);
         certificate
             .distinguished_name
@@ -106,11 +105,11 @@ impl Authority {
 }
 
 impl Authority {
-    /// Makes the certificate (PEM) of a client with this key, good until then. It says who the
-    /// client is by a URI, and by a common name where that fits.
+    /// Issues a client's certificate (PEM), valid until `until`. It identifies the client by a URI,
+    /// and by a common name if that is short enough.
     ///
     /// # Errors
-    /// When the URI is no ASCII, or this is no key.
+    /// When the URI is not ASCII, or `key` is not a valid private key.
     pub fn certify_client(
         &self,
         uri: &str,
@@ -118,7 +117,7 @@ impl Authority {
         key: &str,
         until: SystemTime,
     ) -> Result<String, String> {
-        let mut certificate = basic(random()?, until);
+        let mut certificate = base_params(random_serial()?, until);
         if name.len() <= COMMON_NAME_BYTES_MAX {
             let names = &mut certificate.distinguished_name;
             names.push(DnType::CommonName, name);
@@ -139,18 +138,18 @@ fn read_key(key: &str) -> Result<KeyPair, String> {
     KeyPair::from_pem(key).map_err(|error| format!("not a key: {error}"))
 }
 
-/// A certificate whose fields are still empty.
-fn basic(serial: [u8; SERIAL_BYTES], until: SystemTime) -> CertificateParams {
+/// Returns the parameters that all certificates share: the serial number and the validity period.
+fn base_params(serial: [u8; SERIAL_BYTES], until: SystemTime) -> CertificateParams {
     let mut certificate = CertificateParams::default();
     certificate.distinguished_name = rcgen::DistinguishedName::new();
     certificate.serial_number = Some(SerialNumber::from_slice(&serial));
-    certificate.not_before = (SystemTime::now() - EARLIER).into();
+    certificate.not_before = (SystemTime::now() - BACKDATE).into();
     certificate.not_after = until.into();
     certificate
 }
 
-/// A serial number: no two certificates of an authority may have the same, also not two of one key.
-fn random() -> Result<[u8; SERIAL_BYTES], String> {
+/// Returns a random serial number. It must be unique within a CA, even for the same key.
+fn random_serial() -> Result<[u8; SERIAL_BYTES], String> {
     let mut bytes = [0; SERIAL_BYTES];
     rand::fill(&mut bytes).map_err(|_| "the system's random number generator failed".to_owned())?;
     // Positive, and of full length.

@@ -20,26 +20,26 @@ use crate::pem;
 /// The fields of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// The names and addresses that it is for.
+    /// Its DNS names and IP addresses.
     pub names: Vec<String>,
-    /// The URIs that it is for.
+    /// Its URI names.
     pub uris: Vec<String>,
     /// The common name of the subject, if there is exactly one.
     pub common_name: Option<String>,
     /// The subject: the owner of the certificate.
     pub subject: String,
-    /// Who has signed it.
+    /// The issuer: the CA that signed the certificate.
     pub issuer: String,
     /// A unique id: the issuer and the serial number.
     pub id: String,
-    /// When it begins, in seconds since 1970.
+    /// The start of its validity, in seconds since 1970.
     pub begins: u64,
-    /// When it ends, in seconds since 1970.
+    /// The end of its validity, in seconds since 1970.
     pub expires: u64,
 }
 
 impl Certificate {
-    /// Whether it is that of a node.
+    /// Whether it is a node's certificate.
     #[must_use]
     pub fn is_of_node(&self) -> bool {
         self.names.iter().any(|name| node(name).is_some())
@@ -55,7 +55,7 @@ pub fn certificates(file: &Path) -> Result<Vec<Certificate>, String> {
     certificates.ok_or_else(|| format!("{}: a certificate cannot be read", file.display()))
 }
 
-/// The certificates of a file: one at least.
+/// Reads the certificates of a file, which must have at least one.
 pub(crate) fn chain(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let chain = pem::blocks::<CertificateDer<'static>>(file)?;
     if chain.is_empty() {
@@ -67,7 +67,7 @@ pub(crate) fn chain(file: &Path) -> Result<Vec<CertificateDer<'static>>, String>
     Ok(chain)
 }
 
-/// The certificates of a file, as authorities.
+/// Reads the certificates of a file as trust anchors.
 pub(crate) fn roots(file: &Path) -> Result<Arc<RootCertStore>, String> {
     let mut roots = RootCertStore::empty();
     if roots.add_parsable_certificates(chain(file)?).0 == 0 {
@@ -77,7 +77,7 @@ pub(crate) fn roots(file: &Path) -> Result<Arc<RootCertStore>, String> {
     Ok(Arc::new(roots))
 }
 
-/// The key of a file.
+/// Reads the private key of a file.
 pub(crate) fn key(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let key = PrivateKeyDer::from_pem_slice(pem::read_key(file)?.as_bytes());
     key.map_err(|error| match error {
@@ -118,7 +118,7 @@ pub(crate) fn identity(
     }
 }
 
-/// When the first of these certificates ends, as far as they can be read.
+/// Returns the earliest expiry in a chain. Ignores certificates that cannot be parsed.
 pub(crate) fn expires(chain: &[CertificateDer<'_>]) -> Option<u64> {
     chain
         .iter()
@@ -158,17 +158,17 @@ pub(crate) fn node_name(node: u64) -> String {
     format!("node-{node}.millrace")
 }
 
-/// The nodes that a certificate is for.
+/// Returns the node numbers that a certificate names.
 pub(crate) fn nodes(certificate: &CertificateDer<'_>) -> Vec<u64> {
     let names = read(certificate).map_or_else(Vec::new, |certificate| certificate.names);
     names.iter().filter_map(|name| node(name)).collect()
 }
 
-/// The node that has this name.
+/// Parses the node number from a name in a certificate.
 fn node(name: &str) -> Option<u64> {
     let node = name.strip_prefix("node-")?.strip_suffix(".millrace")?;
     let node = node.parse().ok()?;
-    // No second way to write a number.
+    // Only the canonical spelling of the number is accepted.
     (node_name(node) == name).then_some(node)
 }
 

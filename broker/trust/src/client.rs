@@ -18,7 +18,7 @@ use tokio_rustls::TlsConnector;
 use crate::certificate;
 use crate::named::Named;
 
-/// The servers that a client trusts, and the certificate that it shows.
+/// A client's TLS configuration: the CAs that it trusts, and the certificate that it presents.
 #[derive(Clone)]
 pub struct ClientTls(Arc<ClientConfig>);
 
@@ -31,8 +31,7 @@ impl ClientTls {
         Ok(Self(Arc::new(config_of(authority)?)))
     }
 
-    /// Trusts servers as the system says; `SSL_CERT_FILE` and `SSL_CERT_DIR` name other
-    /// authorities.
+    /// Trusts the system's CAs. `SSL_CERT_FILE` and `SSL_CERT_DIR` override them.
     #[must_use]
     pub fn system() -> Self {
         Self(Arc::new(config(system_roots())))
@@ -45,7 +44,7 @@ impl ClientTls {
     /// Trusts only the certificates in a PEM text.
     ///
     /// # Errors
-    /// What is wrong with the text, which is not quoted.
+    /// A message that describes the problem without quoting the text.
     pub fn from_pem(pem: &str) -> Result<Self, String> {
         if pem.contains("PRIVATE KEY") {
             return Err("has a private key: give only the certificates".to_owned());
@@ -64,8 +63,7 @@ impl ClientTls {
         Ok(Self(Arc::new(trusting(certificates, Arc::new(roots))?)))
     }
 
-    /// The same, which shows servers a certificate if they ask for one: that of a PEM file, which
-    /// has its key as well.
+    /// Adds a client certificate from a PEM file, which must also contain its key.
     ///
     /// # Errors
     /// A message that describes the problem with the file.
@@ -78,10 +76,10 @@ impl ClientTls {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Does the TLS handshake with the server of this name or address.
+    /// Performs the TLS handshake with the server of this name or address.
     ///
     /// # Errors
-    /// When the server is not trusted, or speaks no TLS.
+    /// When the server is not trusted, or does not support TLS.
     pub async fn connect(
         &self,
         host: &str,

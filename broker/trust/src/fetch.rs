@@ -18,12 +18,12 @@ const MEDIA_TYPES: &str = "application/jwk-set+json, application/json";
 /// How long a document may take to arrive.
 const FETCH_MAX: Duration = Duration::from_secs(10);
 
-/// Fetches the JSON document of at most `bytes_max` at an https URL. Redirects are not followed.
-/// The server is trusted by the authorities of a PEM file, or else by those of the system.
-/// It gets `token` as a bearer token.
+/// Fetches a JSON document of at most `bytes_max` from an https URL. Redirects are not followed.
+/// The server is verified against the CAs of a PEM file, or else those of the system. `token` is
+/// sent as a bearer token.
 ///
 /// # Errors
-/// A message that says why there is no document.
+/// A message that says why the request failed.
 pub async fn fetch(
     url: &Uri,
     route: &Route,
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
     use crate::{Guard, Proxy, ServerFiles, ServerTls, self_signed};
 
-    /// Fetches up to 1,000 bytes from a server that answers so.
+    /// Fetches up to 1,000 bytes from a server that sends this response.
     async fn answered(answer: &str, networks: &[&str]) -> Result<Bytes, String> {
         let dir = TempDir::new().unwrap();
         let (certificate, key) = self_signed(vec!["localhost".to_owned()]).unwrap();
@@ -98,7 +98,7 @@ mod tests {
             let (stream, _) = listener.accept().await.unwrap();
             let mut stream = server.accept(stream).await.unwrap();
             assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
-            // The client may have had enough.
+            // The client may have disconnected.
             let _ = stream.write_all(answer.as_bytes()).await;
             let _ = stream.shutdown().await;
         };

@@ -1,14 +1,14 @@
-//! Files that may change while their content is used.
+//! Reloads files when they change.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-/// How often the files are looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often the files are checked for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Calls `reload` whenever one of the files has changed, and again until it succeeds: a remedy such
 /// as `chmod` leaves the modification time as it is. `report` gets each result, except for the
-/// repeated failures of unchanged files. Never ends.
+/// repeated failures of unchanged files. Never returns.
 pub async fn follow<T>(
     files: &[&Path],
     reload: impl Fn() -> Result<T, String>,
@@ -23,7 +23,7 @@ pub async fn follow<T>(
     let mut seen = changed_at();
     let mut last_error = None;
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let current = changed_at();
         let has_changed = current != seen;
         if !has_changed && last_error.is_none() {

@@ -1,6 +1,6 @@
 //! JSON Web Tokens (RFC 7519) that identity providers have signed.
 //!
-//! What a token says of itself chooses a key, and nothing more: the key limits the algorithm.
+//! The unverified content of a token only selects a key. The key limits the algorithm.
 
 #[cfg(test)]
 mod tests;
@@ -14,10 +14,10 @@ use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// Most keys of a provider; further ones are left out.
+/// The maximum number of keys of a provider. Further keys are ignored.
 const KEYS_MAX: usize = 100;
 
-/// How far the clocks of a provider and of the broker may be apart, in seconds.
+/// The allowed clock skew between a provider and the broker, in seconds.
 const LEEWAY_SECONDS: u64 = 60;
 
 /// Longest `sub`, in bytes (OpenID Connect Core, 2).
@@ -43,7 +43,7 @@ pub struct JwtKeys {
 #[derive(Clone)]
 struct JwtKey {
     id: Option<String>,
-    /// One at least.
+    /// Never empty.
     algorithms: Vec<Algorithm>,
     key: DecodingKey,
 }
@@ -53,26 +53,26 @@ struct JwtKey {
 pub struct Claims {
     /// The `sub` claim: the provider's name for the caller.
     pub subject: String,
-    /// When the token ends, in seconds since 1970, with the time that clocks may differ by.
+    /// When the token expires, in seconds since 1970, including the leeway for clock skew.
     pub expires: u64,
     /// All its claims.
     pub all: Map<String, Value>,
 }
 
-/// Why a token is not taken.
+/// Why a token is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BadToken {
-    /// The provider has no such key, as far as is known.
+    /// The key is not among the provider's known keys.
     UnknownKey,
     /// It is invalid. The message says what a provider or a client has to change.
     Wrong(String),
 }
 
 impl JwtKeys {
-    /// Reads the document of a provider. Keys that no token can be checked with are left out.
+    /// Parses a provider's key set. Keys that cannot verify tokens are ignored.
     ///
     /// # Errors
-    /// When it is no set of keys, or none can be used.
+    /// When the document is not a key set, or has no usable key.
     pub fn parse(document: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Set {
@@ -83,7 +83,7 @@ impl JwtKeys {
 
         let mut keys = Vec::new();
         let mut ignored = Vec::new();
-        // Keys for encryption are no concern of the broker.
+        // The broker has no use for encryption keys.
         for key in set.keys.into_iter().filter(|key| key["use"] != "enc") {
             let description = describe(&key);
             match JwtKey::read(key) {
@@ -99,16 +99,16 @@ impl JwtKeys {
         Ok(Self { keys, ignored })
     }
 
-    /// Descriptions of the signing keys that were left out.
+    /// Descriptions of the signing keys that were ignored.
     #[must_use]
     pub fn ignored(&self) -> &[String] {
         &self.ignored
     }
 
-    /// Reads a token that `issuer` has signed for `audience`, and that has not ended.
+    /// Verifies that `issuer` signed a token for `audience`, and that it has not expired.
     ///
     /// # Errors
-    /// Why it is not taken.
+    /// The reason for rejecting the token.
     pub fn verify(&self, token: &[u8], issuer: &str, audience: &str) -> Result<Claims, BadToken> {
         let wrong = |why: &dyn fmt::Display| BadToken::Wrong(why.to_string());
         if has_reserved_name(token) {
@@ -174,8 +174,8 @@ impl JwtKey {
     }
 }
 
-/// The algorithm that a key names, or else all of its type. None for shared secrets: whoever checks
-/// such a signature could make one.
+/// Returns the algorithm that a key names, or else all algorithms of its type. Returns `None` for a
+/// symmetric key, with which any verifier could forge signatures.
 fn algorithms(key: &Jwk) -> Option<Vec<Algorithm>> {
     let possible = match &key.algorithm {
         AlgorithmParameters::RSA(_) => RSA.as_slice(),
@@ -206,10 +206,11 @@ fn algorithms(key: &Jwk) -> Option<Vec<Algorithm>> {
     possible.contains(&named).then(|| vec![named])
 }
 
-/// Whether a token may have a member named `$serde_json::private::RawValue`. `serde_json` reads the
-/// string of such a member as JSON with a new count of levels, so a token could overflow the stack.
+/// Whether a token may have a member named `$serde_json::private::RawValue`. `serde_json` parses
+/// the string of such a member as JSON with a fresh depth limit, so a token could overflow the
+/// stack.
 fn has_reserved_name(token: &[u8]) -> bool {
-    // The header is read before the signature is checked, so a stranger chooses its escapes.
+    // The header is parsed before the signature is verified, so an attacker chooses its escapes.
     let beginnings: [&[&str]; 2] = [&["\"$", "\"\\u0024"], &["\"$serde_json::"]];
     let parts = token.split(|byte| *byte == b'.');
     parts.zip(beginnings).any(|(part, beginnings)| {
@@ -219,7 +220,7 @@ fn has_reserved_name(token: &[u8]) -> bool {
     })
 }
 
-/// The issuer that a token names. Nothing was checked.
+/// Returns the issuer that a token names, without verifying the token.
 #[must_use]
 pub fn alleged_issuer(token: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
@@ -231,7 +232,7 @@ pub fn alleged_issuer(token: &[u8]) -> Option<String> {
 }
 
 impl Claims {
-    /// Reads the claims that each token has. The library takes some of them in other forms, too.
+    /// Reads the required claims. This is stricter about their types than the library is.
     fn read(all: Map<String, Value>, issuer: &str) -> Result<Self, &'static str> {
         let text = |name: &str| all.get(name).and_then(Value::as_str);
         if text("iss") != Some(issuer) {

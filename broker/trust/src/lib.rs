@@ -40,7 +40,7 @@ pub use guard::{Closed, Guard};
 pub use notary::{Notary, SignatureVersion};
 pub use outgoing::{HttpClient, Route};
 pub use peers::{PeerFiles, PeerTls};
-pub use plugin_keys::{PluginKeys, sign_plugin};
+pub use plugin_keys::{PluginKeyError, PluginKeys, sign_plugin};
 pub use proxy::Proxy;
 pub use seal::{open, seal};
 pub use secured::Secured;

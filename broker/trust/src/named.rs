@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
-/// Takes a server with one of these certificates under its own name, and others as usual.
+/// Accepts a pinned certificate if it has the server's name, and verifies others as usual.
 #[derive(Debug)]
 pub(crate) struct Named {
     pub(crate) certificates: Vec<CertificateDer<'static>>,

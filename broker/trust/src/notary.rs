@@ -1,5 +1,5 @@
-//! Signatures of notifications, as SNS has them: RSA with SHA-1 or SHA-256, and a certificate by
-//! which an endpoint checks them.
+//! Signs notifications as SNS does: RSA with SHA-1 or SHA-256. Endpoints verify the signatures with
+//! a self-signed certificate.
 
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
@@ -34,14 +34,14 @@ impl SignatureVersion {
     }
 }
 
-/// How long a certificate is good, from 2020 on: nothing renews one, since endpoints trust the
-/// address that they fetch it from.
-const YEARS: u64 = 100;
+/// The validity of a certificate in years, from 2020. It is never renewed, since endpoints trust
+/// the URL that they fetch it from.
+const VALID_YEARS: u64 = 100;
 
 /// The start of 2020, in seconds since 1970.
-const BEGIN: u64 = 1_577_836_800;
+const VALID_FROM: u64 = 1_577_836_800;
 
-/// A key that signs, as an endpoint knows it by its certificate.
+/// A key that signs notifications.
 pub struct Notary {
     key: KeyPair,
     /// The same key for version 1, parsed when it is first needed.
@@ -49,16 +49,16 @@ pub struct Notary {
 }
 
 impl Notary {
-    /// Makes a key (PKCS#8). Takes some tenths of a second.
+    /// Generates a private key (PKCS#8). Takes some tenths of a second.
     ///
     /// # Errors
-    /// When the system has no randomness.
+    /// When the system's random number generator fails.
     pub fn new_key() -> Result<Vec<u8>, String> {
         let key = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048);
         Ok(key.map_err(|error| error.to_string())?.serialize_der())
     }
 
-    /// Whoever signs with this key; `None` when it is none.
+    /// Loads a private key (PKCS#8). Returns `None` unless it is a valid RSA key.
     #[must_use]
     pub fn new(key: &[u8]) -> Option<Self> {
         let key = KeyPair::try_from(key).ok()?;
@@ -82,7 +82,7 @@ impl Notary {
         Some(STANDARD.encode(signature))
     }
 
-    /// The certificate (PEM): the same each time.
+    /// Returns the certificate (PEM), which is deterministic for a key.
     #[must_use]
     pub fn certificate(&self) -> Option<String> {
         let mut certificate = CertificateParams::default();
@@ -91,9 +91,9 @@ impl Notary {
             .distinguished_name
             .push(DnType::CommonName, name);
         certificate.serial_number = Some(SerialNumber::from(1));
-        let begin = SystemTime::UNIX_EPOCH + Duration::from_secs(BEGIN);
+        let begin = SystemTime::UNIX_EPOCH + Duration::from_secs(VALID_FROM);
         certificate.not_before = begin.into();
-        certificate.not_after = (begin + Duration::from_secs(YEARS * 365 * 86_400)).into();
+        certificate.not_after = (begin + Duration::from_secs(VALID_YEARS * 365 * 86_400)).into();
         Some(certificate.self_signed(&self.key).ok()?.pem())
     }
 }

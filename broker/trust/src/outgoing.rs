@@ -28,12 +28,12 @@ const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// How long a connection stays open between two requests.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Where requests may go, and by which way.
+/// The address guard and the proxy for outgoing requests.
 #[derive(Clone, Debug)]
 pub struct Route {
-    /// Refuses addresses that are not allowed, with a proxy as far as it can.
+    /// Refuses addresses that are not allowed. With a proxy, this is best effort.
     pub guard: Guard,
-    /// The proxy itself may have any address: the operator names it.
+    /// The proxy's own address is not checked, because the operator configures it.
     pub proxy: Proxy,
 }
 
@@ -64,7 +64,7 @@ impl HttpClient {
         Self::over(secured.wrap_connector(Connector(route.clone())), route)
     }
 
-    /// A client for HTTP/1.1 with TLS alone.
+    /// Creates an HTTP/1.1 client that requires TLS.
     pub(crate) fn https_only(route: &Route, tls: &ClientTls) -> Self {
         let secured = HttpsConnectorBuilder::new().with_tls_config(tls.config());
         let secured = secured.https_only().enable_http1();

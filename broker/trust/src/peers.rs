@@ -1,5 +1,5 @@
-//! TLS between the nodes of a cluster: both sides have a certificate of the cluster's authority,
-//! and a node's certificate has its number.
+//! Mutual TLS between the nodes of a cluster. The cluster's CA signs the certificates of both
+//! sides, and each certificate names its node's number.
 
 mod any_node;
 
@@ -22,14 +22,14 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::certificate;
 use crate::files::follow;
 
-/// The files (PEM) that a node shows to other nodes, and knows them by.
+/// The files (PEM) with which a node authenticates itself, and verifies other nodes.
 #[derive(Clone, Debug)]
 pub struct PeerFiles {
-    /// Its certificate, with those between it and the authority.
+    /// Its certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// The key of the certificate.
     pub key: PathBuf,
-    /// The certificate of the authority that signs those of all nodes; two, while it is replaced.
+    /// The CA certificate of the cluster. The file has two during a rotation.
     pub authority: PathBuf,
 }
 
@@ -48,11 +48,11 @@ impl PeerFiles {
 pub struct PeerTls {
     node: u64,
     files: PeerFiles,
-    used: Mutex<Arc<Used>>,
+    current: Mutex<Arc<LoadedConfig>>,
 }
 
-/// The files as they were read last.
-struct Used {
+/// The configuration from the last successful load of the files.
+struct LoadedConfig {
     client: Arc<ClientConfig>,
     /// Like `client`, but accepts every node of the cluster.
     any_node: Arc<ClientConfig>,
@@ -69,36 +69,40 @@ impl PeerTls {
     /// A message that describes the problem with the files; also when the certificate is for
     /// another node.
     pub fn load(node: u64, files: PeerFiles) -> Result<Self, String> {
-        let used = Mutex::new(Arc::new(read(node, &files)?));
-        Ok(Self { node, files, used })
+        let current = Mutex::new(Arc::new(read(node, &files)?));
+        Ok(Self {
+            node,
+            files,
+            current,
+        })
     }
 
-    /// Does the TLS handshake with node `to`, to which this node has connected. With 0, every node
-    /// of the cluster is accepted.
+    /// Performs the client's side of the TLS handshake with node `to`. With 0, every node of the
+    /// cluster is accepted.
     ///
     /// # Errors
-    /// [`PeerTls::distrust`] tells whether the other side is not that node. It may refuse this node
-    /// later, when it is first read from.
+    /// When the handshake fails; [`PeerTls::distrust`] recognizes a failed verification. If the
+    /// peer rejects this node, the error may come only with the first read.
     pub async fn connect(
         &self,
         to: u64,
         stream: TcpStream,
     ) -> io::Result<impl AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin + 'static> {
         let name = ServerName::try_from(certificate::node_name(to)).map_err(io::Error::other)?;
-        let used = self.used();
+        let current = self.current();
         let config = Arc::clone(if to == 0 {
-            &used.any_node
+            &current.any_node
         } else {
-            &used.client
+            &current.client
         });
         TlsConnector::from(config).connect(name, stream).await
     }
 
-    /// Does the TLS handshake with a node that has connected to this one, and tells which nodes its
-    /// certificate is for.
+    /// Performs the server's side of the TLS handshake, and returns the node numbers in the peer's
+    /// certificate.
     ///
     /// # Errors
-    /// [`PeerTls::distrust`] tells whether the other side is no node of this cluster.
+    /// When the handshake fails; [`PeerTls::distrust`] recognizes a failed verification.
     pub async fn accept(
         &self,
         stream: TcpStream,
@@ -106,7 +110,7 @@ impl PeerTls {
         impl AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin + 'static,
         Vec<u64>,
     )> {
-        let config = Arc::clone(&self.used().server);
+        let config = Arc::clone(&self.current().server);
         let stream = TlsAcceptor::from(config).accept(stream).await?;
         let shown = stream.get_ref().1.peer_certificates();
         let nodes = shown.and_then(<[_]>::first).map(certificate::nodes);
@@ -119,7 +123,7 @@ impl PeerTls {
         Ok((stream, nodes))
     }
 
-    /// Why one side does not trust the other, if that is what an error of a connection means.
+    /// If a connection failed because either side rejected the other's certificate, returns why.
     #[must_use]
     pub fn distrust(error: &io::Error) -> Option<String> {
         let error = error.get_ref()?.downcast_ref::<Error>()?;
@@ -140,34 +144,34 @@ impl PeerTls {
     /// When the certificate expires, in seconds since 1970, if that can be read.
     #[must_use]
     pub fn expires(&self) -> Option<u64> {
-        self.used().expires
+        self.current().expires
     }
 
-    /// Reads the files again whenever they change; new connections use them. Invalid files change
-    /// nothing. `told` gets the result of each reload. Never ends.
-    pub async fn follow(self: Arc<Self>, told: impl Fn(Result<(), String>)) {
+    /// Reloads the files whenever they change; new connections use them. Invalid files are ignored.
+    /// `on_reload` gets the result of each reload. Never returns.
+    pub async fn follow(self: Arc<Self>, on_reload: impl Fn(Result<(), String>)) {
         let PeerFiles {
             certificate,
             key,
             authority,
         } = &self.files;
-        follow(&[certificate, key, authority], || self.reload(), told).await;
+        follow(&[certificate, key, authority], || self.reload(), on_reload).await;
     }
 
     fn reload(&self) -> Result<(), String> {
         let loaded = read(self.node, &self.files)?;
-        let mut used = self.used.lock();
+        let mut current = self.current.lock();
         certificate::check_replacement(
             &self.files.certificate,
-            used.leaf.as_ref(),
+            current.leaf.as_ref(),
             loaded.leaf.as_ref(),
         )?;
-        *used = Arc::new(loaded);
+        *current = Arc::new(loaded);
         Ok(())
     }
 
-    fn used(&self) -> Arc<Used> {
-        Arc::clone(&self.used.lock())
+    fn current(&self) -> Arc<LoadedConfig> {
+        Arc::clone(&self.current.lock())
     }
 }
 
@@ -196,7 +200,7 @@ fn describe(wrong: &CertificateError) -> String {
     }
 }
 
-fn read(node: u64, files: &PeerFiles) -> Result<Used, String> {
+fn read(node: u64, files: &PeerFiles) -> Result<LoadedConfig, String> {
     let (chain, key) = certificate::identity(&files.certificate, &files.key)?;
     if !certificate::nodes(&chain[0]).contains(&node) {
         let file = files.certificate.display();
@@ -225,13 +229,13 @@ fn read(node: u64, files: &PeerFiles) -> Result<Used, String> {
         .with_client_auth_cert(chain.clone(), key)
         .map_err(key_error)?;
 
-    // Each connection shows certificates anew, so that those that were replaced count no longer.
+    // Sessions are not resumed, so that each connection is verified against the current files.
     server.send_tls13_tickets = 0;
     client.resumption = Resumption::disabled();
 
     let mut any_node = client.clone();
     any_node.dangerous().set_certificate_verifier(verifier);
-    Ok(Used {
+    Ok(LoadedConfig {
         any_node: Arc::new(any_node),
         client: Arc::new(client),
         server: Arc::new(server),
@@ -253,7 +257,7 @@ mod tests {
     use super::*;
     use crate::{Authority, new_key};
 
-    /// Writes an authority `NAME.pem`, and certificates of it for nodes 1 and 2.
+    /// Writes a CA `NAME.pem`, and certificates that it signs for nodes 1 and 2.
     fn write(dir: &Path, name: &str) {
         let until = SystemTime::now() + Duration::from_secs(3_600);
         let (key, file) = (new_key().unwrap(), dir.join(format!("{name}.pem")));
@@ -308,17 +312,17 @@ mod tests {
         let one = Arc::new(load(dir.path(), 1, "old.pem").unwrap());
         let two = load(dir.path(), 2, "old.pem").unwrap();
         talk(&one, &two).await.unwrap();
-        let told = Arc::new(Mutex::new(Vec::new()));
-        let (followed, heard) = (Arc::clone(&one), Arc::clone(&told));
-        tokio::spawn(followed.follow(move |read| heard.lock().push(read.is_ok())));
+        let results = Arc::new(Mutex::new(Vec::new()));
+        let (followed, recorded) = (Arc::clone(&one), Arc::clone(&results));
+        tokio::spawn(followed.follow(move |read| recorded.lock().push(read.is_ok())));
         tokio::time::sleep(Duration::from_secs(1)).await;
 
         fs::copy(dir.path().join("2-key.pem"), dir.path().join("1-key.pem")).unwrap();
         tokio::time::sleep(Duration::from_secs(20)).await;
-        assert_eq!(*told.lock(), [false], "the key of another certificate");
+        assert_eq!(*results.lock(), [false], "the key of another certificate");
         talk(&one, &two).await.unwrap();
 
-        // While the authority is replaced, nodes trust both.
+        // During a rotation of the CA, nodes trust both.
         write(dir.path(), "new");
         let both = ["old.pem", "new.pem"].map(|file| fs::read(dir.path().join(file)).unwrap());
         fs::write(dir.path().join("both.pem"), both.concat()).unwrap();
@@ -327,7 +331,7 @@ mod tests {
         assert!(PeerTls::distrust(&refused).is_some(), "{refused}");
         fs::copy(dir.path().join("both.pem"), dir.path().join("old.pem")).unwrap();
         tokio::time::sleep(Duration::from_secs(20)).await;
-        assert_eq!(*told.lock(), [false, true]);
+        assert_eq!(*results.lock(), [false, true]);
         talk(&one, &new).await.unwrap();
         talk(&one, &two)
             .await

@@ -1,4 +1,6 @@
-//! Signatures of plugins, by Ed25519 keys as `openssl genpkey -algorithm ed25519` makes them.
+//! Signs and verifies plugins with Ed25519 keys, as from `openssl genpkey -algorithm ed25519`.
+
+use std::fmt;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, UnparsedPublicKey};
@@ -11,19 +13,48 @@ use x509_parser::pem::Pem;
 /// The fixed DER prefix of an Ed25519 `SubjectPublicKeyInfo` (RFC 8410).
 const PREFIX: [u8; 12] = *b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 
-/// The keys of those whose plugins are taken.
+/// Why a key for plugin signatures cannot be used.
+#[derive(Debug)]
+pub enum PluginKeyError {
+    /// The text has no public key.
+    NoPublicKey,
+    /// A public key is not valid PEM.
+    MalformedPublicKey(PEMError),
+    /// A block is not an Ed25519 public key.
+    UnsupportedPublicKey,
+    /// The private key is not valid PEM.
+    MalformedPrivateKey,
+    /// The block is not an Ed25519 private key in PKCS#8.
+    UnsupportedPrivateKey,
+}
+
+impl fmt::Display for PluginKeyError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoPublicKey => f.write_str("there is no public key"),
+            Self::MalformedPublicKey(error) => write!(f, "a key cannot be read: {error}"),
+            Self::UnsupportedPublicKey => f.write_str("a key is not an Ed25519 public key"),
+            Self::MalformedPrivateKey => f.write_str("it is not a PEM key"),
+            Self::UnsupportedPrivateKey => f.write_str("it is not an Ed25519 private key (PKCS#8)"),
+        }
+    }
+}
+
+impl std::error::Error for PluginKeyError {}
+
+/// Public keys that may sign plugins.
 #[derive(Debug)]
 pub struct PluginKeys(Vec<UnparsedPublicKey<Vec<u8>>>);
 
 impl PluginKeys {
-    /// Reads public keys (PEM, one after the other).
+    /// Parses concatenated public keys (PEM).
     ///
     /// # Errors
-    /// When there is none, or one is of another kind.
-    pub fn read(pem: &[u8]) -> Result<Self, String> {
+    /// When there is no key, or one is malformed or not an Ed25519 public key.
+    pub fn read(pem: &[u8]) -> Result<Self, PluginKeyError> {
         let keys: Result<Vec<_>, _> = Pem::iter_from_buffer(pem).map(read_public).collect();
         match keys? {
-            keys if keys.is_empty() => Err("there is no public key".to_owned()),
+            keys if keys.is_empty() => Err(PluginKeyError::NoPublicKey),
             keys => Ok(Self(keys)),
         }
     }
@@ -41,30 +72,32 @@ impl PluginKeys {
 }
 
 /// Signs a component as a version of a plugin, `NAME@VERSION`, with a private key (PEM, PKCS#8).
-/// Gives the signature in base64.
+/// Returns the signature in base64.
 ///
 /// # Errors
-/// When the key is none, or of another kind.
-pub fn sign_plugin(key: &[u8], plugin: &str, component: &[u8]) -> Result<String, String> {
+/// When `key` is not PEM, or not an Ed25519 private key.
+pub fn sign_plugin(key: &[u8], plugin: &str, component: &[u8]) -> Result<String, PluginKeyError> {
     let pem = Pem::iter_from_buffer(key).next();
-    let pem = pem.and_then(Result::ok).ok_or("it is not a PEM key")?;
+    let pem = pem
+        .and_then(Result::ok)
+        .ok_or(PluginKeyError::MalformedPrivateKey)?;
     let pair = Ed25519KeyPair::from_pkcs8(&pem.contents);
-    let pair = pair.map_err(|_| "it is not an Ed25519 private key (PKCS#8)")?;
+    let pair = pair.map_err(|_| PluginKeyError::UnsupportedPrivateKey)?;
     let text = signed_text(plugin, component);
     Ok(STANDARD.encode(pair.sign(text.as_bytes())))
 }
 
-fn read_public(pem: Result<Pem, PEMError>) -> Result<UnparsedPublicKey<Vec<u8>>, String> {
-    let pem = pem.map_err(|error| format!("a key cannot be read: {error}"))?;
+fn read_public(pem: Result<Pem, PEMError>) -> Result<UnparsedPublicKey<Vec<u8>>, PluginKeyError> {
+    let pem = pem.map_err(PluginKeyError::MalformedPublicKey)?;
     match pem.contents.strip_prefix(&PREFIX) {
         Some(key) if pem.label == "PUBLIC KEY" => {
             Ok(UnparsedPublicKey::new(&ED25519, key.to_vec()))
         }
-        _ => Err("a key is not an Ed25519 public key".to_owned()),
+        _ => Err(PluginKeyError::UnsupportedPublicKey),
     }
 }
 
-/// What is signed: `NAME@VERSION sha256:HEX`.
+/// Returns the text that is signed: `NAME@VERSION sha256:HEX`.
 fn signed_text(plugin: &str, component: &[u8]) -> String {
     let hex = HEXLOWER.encode(digest(&SHA256, component).as_ref());
     format!("{plugin} sha256:{hex}")
@@ -74,7 +107,7 @@ fn signed_text(plugin: &str, component: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// Made by openssl, as the documentation says.
+    /// Generated with openssl, as the documentation describes.
     const KEY: &str = "-----BEGIN PRIVATE KEY-----
 MC4CAQAwBQYDK2VwBCIEIPyUnSZzyIRrip0OEyTSWIPBnv2Rs7wN8SfPJHNliL55
 -----END PRIVATE KEY-----
@@ -88,7 +121,7 @@ MCowBQYDK2VwAyEAiYYgur95vsbDZD3+RvN09RqztkwP3S+U0Hsoc868Oo0=
         "tJv1Jx8qWqxQbNXGWHrtto58r/wGKIpZ5o+poRzMh67rg1g8a7XY4sSTgCnYzCK1BlnlOdOq0exmm7YqIYsyBg==";
 
     #[test]
-    fn a_signature_is_of_one_component_as_one_version() -> Result<(), String> {
+    fn a_signature_is_of_one_component_as_one_version() -> Result<(), PluginKeyError> {
         let keys = PluginKeys::read(PUBLIC.as_bytes())?;
         assert_eq!(sign_plugin(KEY.as_bytes(), "p@1", b"wasm")?, SIGNATURE);
         assert!(keys.have_signed("p@1", b"wasm", SIGNATURE));

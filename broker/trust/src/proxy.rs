@@ -13,21 +13,21 @@ use tower_service::Service as _;
 
 use crate::cause::cause;
 
-/// The setting that stands for the usual variables of the environment.
+/// The value of the setting that selects the usual environment variables.
 const FROM_ENVIRONMENT: &str = "env";
 
-/// Which requests go through which proxy. By default none does: the environment counts only on
-/// request, since it is often set for other programs.
+/// Selects the proxy for a request. The default is none: the environment variables are opt-in,
+/// since they are often set for other programs.
 #[derive(Clone, Debug, Default)]
 pub struct Proxy(Option<Arc<Matcher>>);
 
 impl Proxy {
-    /// The proxy of a setting: `http://[USER:PASSWORD@]HOST[:PORT]`, or `env` for those of
-    /// `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY`. An empty setting means none.
-    /// `except` lists domains, addresses and networks that are reached directly, with commas.
+    /// Parses a setting: `http://[USER:PASSWORD@]HOST[:PORT]`, or `env` to use `HTTP_PROXY`,
+    /// `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY`. An empty setting means no proxy. `except` is a
+    /// comma-separated list of domains, addresses and networks that bypass the proxy.
     ///
     /// # Errors
-    /// What is wrong with a URL, which is not quoted: it may have a password.
+    /// When a URL is invalid. The message does not quote it, since it may contain a password.
     pub fn new(setting: &str, except: &str) -> Result<Self, String> {
         Self::with_variables(setting, except, |name| std::env::var(name).ok())
     }
@@ -83,8 +83,8 @@ impl Proxy {
         self.of(url).is_some()
     }
 
-    /// Whether a proxy reads the requests to this URL and forwards them: it does without TLS. Such
-    /// a request has the whole URL as its target.
+    /// Whether a proxy forwards requests to this URL instead of tunnelling them, as it does for
+    /// plain HTTP. Such a request has the absolute URL as its target.
     #[must_use]
     pub fn forwards(&self, url: &Uri) -> bool {
         url.scheme() == Some(&Scheme::HTTP) && self.is_used_for(url)
@@ -129,8 +129,8 @@ impl Proxy {
     }
 }
 
-/// The URL of a proxy, or an empty text. The matcher would ignore a wrong one, and connect
-/// directly.
+/// Validates a proxy's URL, which may be empty. The matcher would ignore an invalid one, and
+/// connect directly.
 fn checked(url: &str) -> Result<String, String> {
     let url = url.trim();
     if url.is_empty() {

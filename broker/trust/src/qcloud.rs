@@ -36,7 +36,7 @@ impl Request<'_> {
     pub fn verify(self, secret: &str) -> Result<(), Wrong> {
         let signature = self.parameters.get(SIGNATURE);
         let signature = signature.ok_or(Wrong::Incomplete("the parameter Signature is missing"))?;
-        // Some clients send the `+` of base64 as it is, which stands for a space in a form.
+        // Some clients do not escape the `+` of base64, so form decoding turns it into a space.
         let signature = signature.replace(' ', "+");
         let algorithm = match self.parameters.get("SignatureMethod").map(String::as_str) {
             Some("HmacSHA256") => HMAC_SHA256,
@@ -47,7 +47,7 @@ impl Request<'_> {
             let own = self.signature(&key, covers);
             verify_slices_are_equal(own.as_bytes(), signature.as_bytes()).is_ok()
         };
-        // The SDK for Python leaves out what begins with `@` when it posts.
+        // In a POST, the Python SDK does not sign values that begin with `@`.
         let has_at = || self.parameters.values().any(|value| value.starts_with('@'));
         let is_good = is_signed(|_| true)
             || (self.method == "POST" && has_at() && is_signed(|value| !value.starts_with('@')));
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_post_may_omit_values_with_a_leading_at_sign_from_its_signature() {
-        // As `cmq.sign.Sign` of the SDK for Python makes it.
+        // Computed with `cmq.sign.Sign` of the Python SDK.
         let signature = ("Signature", "dzT+D/khj+EpX3/XekVxUbpMtqs=");
         let text = ("msgBody", "@all");
         assert_eq!(verify("POST", &[text, signature]), Ok(()));

@@ -1,4 +1,4 @@
-//! Certificates of clients that do not count any more: lists (CRL) that their authority signs.
+//! Certificate revocation lists (CRLs) for client certificates.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -11,16 +11,15 @@ use x509_parser::revocation_list::CertificateRevocationList;
 use crate::certificate::{chain, id, parse};
 use crate::{Authority, pem};
 
-/// How long a list says that it is good. Nobody checks that: a list counts until another one is
-/// there.
-const VALID: Duration = Duration::from_secs(3_650 * 24 * 3_600);
+/// The validity that a list declares. It is not enforced: a list applies until it is replaced.
+const VALIDITY: Duration = Duration::from_secs(3_650 * 24 * 3_600);
 
 /// The lists of a file.
 #[derive(Default)]
 pub(crate) struct Revocations {
-    /// As they are signed.
+    /// The signed lists, in DER.
     pub(crate) lists: Vec<CertificateRevocationListDer<'static>>,
-    /// The certificates that the lists name, as [`crate::Certificate::id`] has them.
+    /// The [`crate::Certificate::id`] of each revoked certificate.
     pub(crate) revoked: HashSet<String>,
 }
 
@@ -51,15 +50,15 @@ fn parsed<'a>(list: &'a CertificateRevocationListDer<'_>) -> Option<CertificateR
 }
 
 impl Authority {
-    /// Makes the list (PEM) of the certificates that are revoked: those that `before` names, if
-    /// there is such a file, and the first one of each of `files`.
+    /// Creates a revocation list (PEM) with the entries of the file `before`, if that exists, and
+    /// the first certificate in each of `files`.
     ///
     /// # Errors
     /// A message that describes the problem with a file.
     pub fn revoke(&self, before: &Path, files: &[&Path]) -> Result<String, String> {
         let now = SystemTime::now();
         let mut revoked = if before.exists() {
-            named(before)?
+            revoked_serials(before)?
         } else {
             Vec::new()
         };
@@ -73,7 +72,7 @@ impl Authority {
         let number = now.duration_since(SystemTime::UNIX_EPOCH);
         let list = CertificateRevocationListParams {
             this_update: now.into(),
-            next_update: (now + VALID).into(),
+            next_update: (now + VALIDITY).into(),
             crl_number: SerialNumber::from(number.unwrap_or_default().as_secs()),
             issuing_distribution_point: None,
             revoked_certs: revoked.into_iter().map(entry).collect(),
@@ -85,7 +84,7 @@ impl Authority {
 }
 
 /// The serial numbers that the lists of a file revoke, each with the time of its revocation.
-fn named(file: &Path) -> Result<Vec<(Vec<u8>, SystemTime)>, String> {
+fn revoked_serials(file: &Path) -> Result<Vec<(Vec<u8>, SystemTime)>, String> {
     let lists = Revocations::read(file)?.lists;
     let lists = lists.iter().filter_map(parsed);
     let mut revoked = Vec::new();

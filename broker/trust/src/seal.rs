@@ -1,9 +1,9 @@
-//! Secrets that are stored: encrypted, so that the disk of a node does not reveal them.
+//! Encrypts secrets at rest, so that the disk of a node does not reveal them.
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
-/// Encrypts a secret. The same secret and key give the same bytes, which tells whether two are
-/// equal, and nothing else: that is what this cipher is made for.
+/// Encrypts a secret deterministically. With this cipher, that reveals only whether two secrets are
+/// equal.
 #[must_use]
 pub fn seal(key: &[u8; 32], secret: &[u8]) -> Vec<u8> {
     let mut bytes = secret.to_vec();

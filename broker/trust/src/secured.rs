@@ -1,4 +1,4 @@
-//! A connection with TLS, as the server has it.
+//! The server's side of a TLS connection.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,24 +10,24 @@ use tokio_rustls::server::TlsStream;
 
 use crate::certificate::{self, Certificate};
 
-/// A client's connection whose bytes are encrypted on their way.
+/// A TLS connection from a client.
 #[derive(Debug)]
 pub struct Secured(pub(crate) TlsStream<TcpStream>);
 
 impl Secured {
-    /// Whether the client wants HTTP/2.
+    /// Whether the client negotiated HTTP/2.
     #[must_use]
     pub fn is_http2(&self) -> bool {
         self.0.get_ref().1.alpn_protocol() == Some(b"h2")
     }
 
-    /// The certificate that the client has shown, if it has one: signed by an authority of clients.
+    /// The client's verified certificate, if it presented one.
     #[must_use]
     pub fn certificate(&self) -> Option<Certificate> {
         certificate::read(self.0.get_ref().1.peer_certificates()?.first()?)
     }
 
-    /// The connection under the encryption.
+    /// The underlying TCP stream.
     #[must_use]
     pub fn plain(&self) -> &TcpStream {
         self.0.get_ref().0

@@ -1,4 +1,4 @@
-//! The server's side of TLS: a certificate with its key, which may be replaced while it is used.
+//! The server's side of TLS, with a certificate and key that can be reloaded.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -23,33 +23,32 @@ use crate::revocations::Revocations;
 /// How long a client may take for the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
-/// Where a server's certificate is.
+/// The files of a server's TLS configuration.
 #[derive(Clone, Debug)]
 pub struct ServerFiles {
-    /// The certificate, with those of its authorities (PEM).
+    /// The certificate chain (PEM).
     pub certificate: PathBuf,
     /// Its key (PEM).
     pub key: PathBuf,
-    /// The authorities that sign the certificates of clients (PEM). Without them, no client is
-    /// asked for one.
+    /// The CAs for client certificates (PEM). Without them, no client is asked for a certificate.
     pub client_authority: Option<PathBuf>,
-    /// Lists of the certificates of clients that were revoked (PEM), if there are any.
+    /// Revocation lists for client certificates (PEM), if any.
     pub client_revocations: Option<PathBuf>,
 }
 
-/// What clients are served with: a certificate, from files.
+/// A server's TLS configuration, loaded from files.
 pub struct ServerTls {
     files: ServerFiles,
-    used: Mutex<Used>,
+    current: Mutex<LoadedConfig>,
 }
 
-/// The files as they were read last.
-struct Used {
+/// The configuration from the last successful load of the files.
+struct LoadedConfig {
     config: Arc<ServerConfig>,
     expires: Option<u64>,
     /// Ignores the rest of the chain, which the other side may not need.
     leaf: Option<crate::Certificate>,
-    /// The certificates of clients that were revoked, by [`crate::Certificate::id`].
+    /// The [`crate::Certificate::id`] of each revoked client certificate.
     revoked: HashSet<String>,
 }
 
@@ -59,17 +58,17 @@ impl ServerTls {
     /// # Errors
     /// A message that describes the problem with the files.
     pub fn load(files: ServerFiles) -> Result<Self, String> {
-        let used = Mutex::new(read(&files)?);
-        Ok(Self { files, used })
+        let current = Mutex::new(read(&files)?);
+        Ok(Self { files, current })
     }
 
-    /// Does the TLS handshake with a client. A client may show a certificate, and need not.
+    /// Performs the TLS handshake with a client. A client certificate is optional.
     ///
     /// # Errors
-    /// When the client speaks no TLS, takes too long, wants what the broker does not have, or shows
-    /// a certificate that no authority of clients has signed.
+    /// When the client does not use TLS, times out, offers no supported parameters, or presents an
+    /// untrusted certificate.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Secured> {
-        let config = Arc::clone(&self.used.lock().config);
+        let config = Arc::clone(&self.current.lock().config);
         let accepted = TlsAcceptor::from(config).accept(stream);
         let accepted = tokio::time::timeout(HANDSHAKE_MAX, accepted).await;
         let stream = accepted.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
@@ -79,18 +78,18 @@ impl ServerTls {
     /// Whether the certificate of a client was revoked, by its [`crate::Certificate::id`].
     #[must_use]
     pub fn has_revoked(&self, certificate: &str) -> bool {
-        self.used.lock().revoked.contains(certificate)
+        self.current.lock().revoked.contains(certificate)
     }
 
     /// When the certificate expires, in seconds since 1970, if that can be read.
     #[must_use]
     pub fn expires(&self) -> Option<u64> {
-        self.used.lock().expires
+        self.current.lock().expires
     }
 
-    /// Reads the files again whenever they change. Invalid files change nothing. `told` gets the
-    /// result of each reload. Never ends.
-    pub async fn follow(self: Arc<Self>, told: impl Fn(Result<(), String>)) {
+    /// Reloads the files whenever they change. Invalid files are ignored. `on_reload` gets the
+    /// result of each reload. Never returns.
+    pub async fn follow(self: Arc<Self>, on_reload: impl Fn(Result<(), String>)) {
         let ServerFiles {
             certificate,
             key,
@@ -100,18 +99,18 @@ impl ServerTls {
         let files = [certificate, key].into_iter().chain(client_authority);
         let files = files.chain(client_revocations);
         let files: Vec<_> = files.map(PathBuf::as_path).collect();
-        follow(&files, || self.reload(), told).await;
+        follow(&files, || self.reload(), on_reload).await;
     }
 
     fn reload(&self) -> Result<(), String> {
         let loaded = read(&self.files)?;
-        let mut used = self.used.lock();
+        let mut current = self.current.lock();
         certificate::check_replacement(
             &self.files.certificate,
-            used.leaf.as_ref(),
+            current.leaf.as_ref(),
             loaded.leaf.as_ref(),
         )?;
-        *used = loaded;
+        *current = loaded;
         Ok(())
     }
 }
@@ -122,7 +121,7 @@ impl fmt::Debug for ServerTls {
     }
 }
 
-fn read(files: &ServerFiles) -> Result<Used, String> {
+fn read(files: &ServerFiles) -> Result<LoadedConfig, String> {
     let (chain, secret) = certificate::identity(&files.certificate, &files.key)?;
     let expires = certificate::expires(&chain);
     let leaf = certificate::read(&chain[0]);
@@ -136,7 +135,7 @@ fn read(files: &ServerFiles) -> Result<Used, String> {
         Some(file) => {
             let roots = certificate::roots(file)?;
             let clients = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
-            // With several authorities, not each has a list.
+            // With several CAs, some may have no revocation list.
             let clients = clients
                 .with_crls(lists)
                 .only_check_end_entity_revocation()
@@ -161,7 +160,7 @@ fn read(files: &ServerFiles) -> Result<Used, String> {
         .with_single_cert(chain, secret);
     let mut config = config.map_err(|error| format!("{}: {error}", files.key.display()))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(Used {
+    Ok(LoadedConfig {
         config: Arc::new(config),
         expires,
         leaf,
@@ -169,11 +168,11 @@ fn read(files: &ServerFiles) -> Result<Used, String> {
     })
 }
 
-/// Makes a certificate for these names and addresses that nobody has signed but itself, and its
-/// key, both as PEM.
+/// Generates a self-signed certificate for these names and addresses. Returns it and its key, both
+/// as PEM.
 ///
 /// # Errors
-/// When a name cannot stand in a certificate.
+/// When a name is not valid in a certificate.
 pub fn self_signed(names: Vec<String>) -> Result<(String, String), String> {
     let made = rcgen::generate_simple_self_signed(names).map_err(|error| error.to_string())?;
     Ok((made.cert.pem(), made.signing_key.serialize_pem()))
@@ -194,7 +193,7 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(24 * 3_600);
 
-    /// Makes an authority, and the certificate of ann, which ends then.
+    /// Creates a CA, and a certificate for ann that expires at `until`.
     fn write(dir: &Path, authority: &str, until: SystemTime) -> PathBuf {
         let key = new_key().unwrap();
         let file = dir.join(format!("{authority}.pem"));
@@ -292,7 +291,7 @@ mod tests {
         let shown = seen(&server, &ca, Some(&lost)).await.unwrap().unwrap();
         assert!(!server.has_revoked(&shown.id));
         fs::write(&list, authority.revoke(&list, &[lost.as_path()]).unwrap()).unwrap();
-        // A second list names what the first one did.
+        // A second list keeps the entries of the first.
         fs::write(&list, authority.revoke(&list, &[]).unwrap()).unwrap();
         let server = ServerTls::load(files).unwrap();
         assert!(server.has_revoked(&shown.id));

@@ -1,4 +1,4 @@
-//! Signatures of AWS, version 4, as the SDKs of SQS and SNS make them
+//! AWS Signature Version 4, as the SDKs of SQS and SNS use it
 //! (<https://docs.aws.amazon.com/IAM/latest/UserGuide/create-signed-request.html>).
 //!
 //! A signature covers the method, the path, the query, some of the headers and the whole body.
@@ -18,16 +18,16 @@ use data_encoding::HEXLOWER;
 pub use day_keys::DayKeys;
 pub(crate) use names::names;
 
-/// What the `Authorization` header begins with.
+/// The scheme of the `Authorization` header.
 pub const SCHEME: &str = "AWS4-HMAC-SHA256";
 
-/// What the key for one day, region and service ends with.
-const END: &str = "aws4_request";
+/// The last part of a credential scope.
+const TERMINATOR: &str = "aws4_request";
 
 /// The prefix of headers that Amazon's CDN adds to a signed request. The broker reads none.
 const CLOUDFRONT: &str = "x-amz-cf-";
 
-/// Room for the text of a request with the headers that SDKs sign, in bytes.
+/// The initial capacity for a canonical request, in bytes: enough for the headers that SDKs sign.
 const CANONICAL_BYTES: usize = 1_024;
 
 /// A request as it was signed.
@@ -39,7 +39,7 @@ pub struct Request<'a> {
     pub path: &'a str,
     /// The query as it was sent.
     pub query: &'a str,
-    /// Names in small letters and values of all headers; `host` among them.
+    /// All headers, including `host`, with names in lower case.
     pub headers: &'a [(&'a str, &'a str)],
     /// The body as it was sent.
     pub body: &'a [u8],
@@ -50,24 +50,24 @@ pub struct Request<'a> {
 pub struct Authorization<'a> {
     /// The id of the access key.
     pub key: &'a str,
-    /// The region that the client thinks of.
+    /// The region that the client signed for.
     pub region: &'a str,
-    /// The service that the client thinks of: `sqs`, `sns`.
+    /// The service that the client signed for: `sqs`, `sns`.
     pub service: &'a str,
     day: &'a str,
-    /// All of these: `KEY/DATE/REGION/SERVICE/aws4_request`.
+    /// The whole credential: `KEY/DATE/REGION/SERVICE/aws4_request`.
     credential: &'a str,
     /// Names of the headers that are signed.
     signed: &'a str,
     signature: &'a str,
 }
 
-/// Why a signature does not count.
+/// Why a signature is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wrong {
-    /// The header cannot be read, or something is not signed that must be.
+    /// The header is malformed, or a required part of the request is not signed.
     Incomplete(&'static str),
-    /// The secret is another one, or the request was changed on its way.
+    /// The secret is wrong, or the request was modified in transit.
     Mismatch,
 }
 
@@ -98,7 +98,7 @@ impl<'a> Authorization<'a> {
         };
 
         let scope: Vec<_> = credential.split('/').collect();
-        let [key, day, region, service, END] = scope[..] else {
+        let [key, day, region, service, TERMINATOR] = scope[..] else {
             let why = "Credential must be KEY/DATE/REGION/SERVICE/aws4_request";
             return Some(Err(Wrong::Incomplete(why)));
         };
@@ -113,7 +113,7 @@ impl<'a> Authorization<'a> {
         }))
     }
 
-    /// When the request was signed, as the client says: its header `x-amz-date` as RFC 3339.
+    /// Converts the request's `x-amz-date` header to RFC 3339.
     ///
     /// # Errors
     /// [`Wrong::Incomplete`].
@@ -133,19 +133,19 @@ impl<'a> Authorization<'a> {
         Ok(format!("{year}-{month}-{day}T{hour}:{minute}:{second}Z"))
     }
 
-    /// Checks that `secret` signed the request. Its timing does not leak the secret.
-    /// The key that is made of the secret is found among those `known`, or remembered there.
+    /// Checks that `secret` signed the request. Its timing does not leak the secret. `known` caches
+    /// the derived signing keys.
     ///
     /// # Errors
     /// [`Wrong`].
     pub fn verify(&self, secret: &str, request: Request<'_>, known: &DayKeys) -> Result<(), Wrong> {
         self.check_signed(request)?;
         let old = known.get(self.credential, secret);
-        let make = || Arc::new(self.key_of_the_day(secret));
+        let make = || Arc::new(self.signing_key(secret));
         let key = old.clone().unwrap_or_else(make);
         let body = HEXLOWER.encode(digest(&SHA256, request.body).as_ref());
         let encoded = encode(request.path.as_bytes(), b"/");
-        // A path with encoded letters is encoded once more; some clients do not do so.
+        // A percent-encoded path is encoded a second time, but some clients skip that.
         let paths = [encoded.as_str(), request.path];
         let is_signed = |path: &str| {
             let own = self.sign(&key, path, request, &body);
@@ -171,8 +171,8 @@ impl<'a> Authorization<'a> {
         HEXLOWER.encode(sign(key, text.as_bytes()).as_ref())
     }
 
-    /// The host and everything of AWS must be signed: else a part of one request could be taken for
-    /// another one.
+    /// Requires that the host and all AWS headers are signed. Otherwise they could be changed
+    /// without invalidating the signature.
     fn check_signed(&self, request: Request<'_>) -> Result<(), Wrong> {
         let signed = names(self.signed);
         let must_be = |name: &str| {
@@ -187,9 +187,9 @@ impl<'a> Authorization<'a> {
         Ok(())
     }
 
-    fn key_of_the_day(&self, secret: &str) -> Key {
+    fn signing_key(&self, secret: &str) -> Key {
         let first = Key::new(HMAC_SHA256, format!("AWS4{secret}").as_bytes());
-        let parts = [self.day, self.region, self.service, END];
+        let parts = [self.day, self.region, self.service, TERMINATOR];
         parts.into_iter().fold(first, |key, part| {
             let tag: Tag = sign(&key, part.as_bytes());
             Key::new(HMAC_SHA256, tag.as_ref())
@@ -230,7 +230,7 @@ pub fn authorization(
     names.sort_unstable();
 
     let day = date.get(..8).unwrap_or_default();
-    let credential = [key, day, region, service, END].join("/");
+    let credential = [key, day, region, service, TERMINATOR].join("/");
     let signed = names.join(";");
     let unsigned = Authorization {
         key,
@@ -243,13 +243,13 @@ pub fn authorization(
     };
 
     let body = HEXLOWER.encode(digest(&SHA256, request.body).as_ref());
-    let day_key = unsigned.key_of_the_day(secret);
+    let day_key = unsigned.signing_key(secret);
     let signature = unsigned.sign(&day_key, request.path, request, &body);
     format!("{SCHEME} Credential={credential}, SignedHeaders={signed}, Signature={signature}")
 }
 
 impl<'a> Request<'a> {
-    /// The value of a header; of one that is given several times, all of them with commas between.
+    /// Returns a header's value. The values of a repeated header are joined with commas.
     pub(crate) fn header(self, name: &str) -> Option<Cow<'a, str>> {
         let values = self.headers.iter().filter(|(own, _)| *own == name);
         let mut values = values.map(|(_, value)| value.trim());
@@ -262,7 +262,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// The parameters of a query, each encoded in the one way that signatures want, and in order.
+/// Returns the canonical query string: the parameters, encoded uniformly and sorted.
 fn query(query: &str) -> String {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     let mut pairs: Vec<_> = pairs

@@ -1,8 +1,8 @@
 //! Signatures of the newer API of Tencent Cloud, TC3-HMAC-SHA256
 //! (<https://cloud.tencent.com/document/api/213/30654>).
 //!
-//! They are made much like those of AWS. The action is in a header that SDKs do not sign: whoever
-//! can read and change requests on their way can ask for another one, so they should be encrypted.
+//! They resemble those of AWS. The action is in a header that SDKs do not sign, so anyone who can
+//! modify a request in transit can change its action. Clients should use TLS.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
@@ -11,11 +11,11 @@ use data_encoding::HEXLOWER;
 
 use crate::sigv4::{Request, Wrong, names};
 
-/// What the `Authorization` header begins with.
+/// The scheme of the `Authorization` header.
 const SCHEME: &str = "TC3-HMAC-SHA256";
 
-/// What the key for one day and service ends with.
-const END: &str = "tc3_request";
+/// The last part of a credential scope.
+const TERMINATOR: &str = "tc3_request";
 
 /// The parts of the `Authorization` header of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl<'a> Authorization<'a> {
         };
         let read = || {
             let scope: Vec<_> = part("Credential")?.split('/').collect();
-            let [key, day, service, END] = scope[..] else {
+            let [key, day, service, TERMINATOR] = scope[..] else {
                 return None;
             };
             Some(Self {
@@ -60,8 +60,8 @@ impl<'a> Authorization<'a> {
         Some(read().ok_or(Wrong::Incomplete(why)))
     }
 
-    /// Checks that `secret` signed the request, with the time of its `x-tc-timestamp`. How long
-    /// that takes tells nothing about the secret.
+    /// Checks that `secret` signed the request and its `x-tc-timestamp`. Its timing does not leak
+    /// the secret.
     ///
     /// # Errors
     /// [`Wrong`].
@@ -71,13 +71,13 @@ impl<'a> Authorization<'a> {
             let why = "content-type and host must be among SignedHeaders, without duplicates";
             return Err(Wrong::Incomplete(why));
         }
-        let key = self.key_of_the_day(secret);
+        let key = self.signing_key(secret);
         let body = HEXLOWER.encode(digest(&SHA256, request.body).as_ref());
         let is_good = |canonical: &str| {
             let own = self.signature_of(&key, request, canonical);
             verify_slices_are_equal(own.as_bytes(), self.signature.as_bytes()).is_ok()
         };
-        // The documentation wants the values of headers in small letters; SDKs sign them as sent.
+        // The documentation requires header values in lower case, but SDKs sign them as sent.
         let plain = self.canonical(request, &body, str::to_owned);
         let small = self.canonical(request, &body, str::to_ascii_lowercase);
         let is_good = is_good(&plain) || (small != plain && is_good(&small));
@@ -87,14 +87,14 @@ impl<'a> Authorization<'a> {
     fn signature_of(&self, key: &Key, request: Request<'_>, canonical: &str) -> String {
         let time = request.header("x-tc-timestamp").unwrap_or_default();
         let hash = HEXLOWER.encode(digest(&SHA256, canonical.as_bytes()).as_ref());
-        let scope = [self.day, self.service, END].join("/");
+        let scope = [self.day, self.service, TERMINATOR].join("/");
         let text = format!("{SCHEME}\n{time}\n{scope}\n{hash}");
         HEXLOWER.encode(sign(key, text.as_bytes()).as_ref())
     }
 
-    fn key_of_the_day(&self, secret: &str) -> Key {
+    fn signing_key(&self, secret: &str) -> Key {
         let first = Key::new(HMAC_SHA256, format!("TC3{secret}").as_bytes());
-        let parts = [self.day, self.service, END];
+        let parts = [self.day, self.service, TERMINATOR];
         parts.into_iter().fold(first, |key, part| {
             Key::new(HMAC_SHA256, sign(&key, part.as_bytes()).as_ref())
         })
@@ -136,8 +136,8 @@ pub fn authorization(
     };
     let body = HEXLOWER.encode(digest(&SHA256, request.body).as_ref());
     let canonical = unsigned.canonical(request, &body, str::to_ascii_lowercase);
-    let signature = unsigned.signature_of(&unsigned.key_of_the_day(secret), request, &canonical);
-    let credential = [key, day, service, END].join("/");
+    let signature = unsigned.signature_of(&unsigned.signing_key(secret), request, &canonical);
+    let credential = [key, day, service, TERMINATOR].join("/");
     format!("{SCHEME} Credential={credential}, SignedHeaders={signed}, Signature={signature}")
 }
 

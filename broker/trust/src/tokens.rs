@@ -15,7 +15,7 @@ use crate::text;
 /// Shortest token, in bytes: 16 random letters and digits cannot be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
 
-/// The tokens of a file, one a line; a line that begins with `#` is a comment. Only their digests
+/// The tokens of a file, one per line; a line that begins with `#` is a comment. Only their digests
 /// are kept.
 pub struct Tokens {
     file: PathBuf,
@@ -67,8 +67,8 @@ impl Tokens {
         })
     }
 
-    /// The number of a token, if it is one of the file. It keeps the number until it is removed.
-    /// How long the search takes reveals nothing about the tokens.
+    /// Returns the number of a token, if the file has it. The number is stable until the token is
+    /// removed. The timing does not leak the tokens.
     #[must_use]
     pub fn find(&self, token: &[u8]) -> Option<u64> {
         let own = digest(&SHA256, token);
@@ -90,10 +90,10 @@ impl Tokens {
         current.digests.iter().map(sign).collect()
     }
 
-    /// Reads the file again whenever it changes. An invalid file changes nothing. `told` gets the
-    /// result of each reload: the numbers of the removed tokens. Never ends.
-    pub async fn follow(self: Arc<Self>, told: impl Fn(Result<Vec<u64>, String>)) {
-        follow(&[&self.file], || self.reload(), told).await;
+    /// Reloads the file whenever it changes. An invalid file is ignored. `on_reload` gets the
+    /// result of each reload: the numbers of the removed tokens. Never returns.
+    pub async fn follow(self: Arc<Self>, on_reload: impl Fn(Result<Vec<u64>, String>)) {
+        follow(&[&self.file], || self.reload(), on_reload).await;
     }
 
     fn reload(&self) -> Result<Vec<u64>, String> {

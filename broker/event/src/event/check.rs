@@ -1,4 +1,4 @@
-//! Whether an event's attributes are as CloudEvents 1.0 wants them, however the event came.
+//! Validates an event's attributes against CloudEvents 1.0, for all content modes.
 
 use crate::event::{
     Attribute, DEDUPLICATION_ID, DELIVER_AT, EXPIRY_TIME, Event, PRIORITY, media_type, message,
@@ -20,7 +20,7 @@ const RESERVED: [&str; 9] = [
 ];
 
 impl Event {
-    /// What is wrong with the attributes; pointers are into the event's JSON form (`/source`).
+    /// Validates the attributes. Pointers refer to the event's JSON form (`/source`).
     ///
     /// Codes: `missing_attribute` (required, and absent or empty), `invalid_attribute` (name or
     /// value), `attribute_too_large`, `too_many_attributes`, `duplicate_attribute`, `out_of_range`.
@@ -146,8 +146,8 @@ const URI: &str = "must be a URI reference, without spaces";
 const TIME: &str = "must be an RFC 3339 time, such as 2026-01-31T12:00:00Z";
 const MEDIA_TYPE: &str = "must be a media type such as application/json";
 
-/// The value of `name`, if it is there at all, passes `check`. An empty one has its own problem
-/// already.
+/// Applies `check` to the attribute `name`, if it is present. An empty value has already been
+/// reported.
 fn check_with(
     name: &str,
     value: Option<&str>,
@@ -198,14 +198,14 @@ pub fn is_attribute_char(character: char) -> bool {
     !character.is_control() && !noncharacter
 }
 
-/// Whether an event can have an attribute of this name, CloudEvents' own or an extension.
+/// Whether this is a valid name for a core attribute or an extension.
 #[must_use]
 pub fn is_attribute_name(name: &str) -> bool {
     is_extension_name(name) || (RESERVED.contains(&name) && name != "data")
 }
 
-/// Lower-case letters and digits. CloudEvents advises 20 characters; up to 64 are taken, since
-/// producers exist that exceed the advice.
+/// Lower-case letters and digits. CloudEvents advises 20 characters, but up to 64 are accepted,
+/// since some producers exceed that.
 fn is_extension_name(name: &str) -> bool {
     (1..=limit::EXTENSION_NAME_BYTES_MAX).contains(&name.len())
         && name
@@ -214,7 +214,7 @@ fn is_extension_name(name: &str) -> bool {
         && !RESERVED.contains(&name)
 }
 
-/// A light check: the parts of a URI are the consumer's business, but it never has white space.
+/// Only rejects white space. The structure of a URI is left to the consumer.
 fn is_uri_reference(text: &str) -> bool {
     !text
         .chars()
@@ -222,7 +222,7 @@ fn is_uri_reference(text: &str) -> bool {
 }
 
 /// `date "T" time [fraction] offset`, with a date that exists. Leap seconds and any number of
-/// fractional digits are taken, as RFC 3339 has them.
+/// fractional digits are accepted, as in RFC 3339.
 fn is_rfc_3339(text: &str) -> bool {
     let bytes = text.as_bytes();
     let Some((moment, rest)) = bytes.split_at_checked(19) else {
@@ -285,8 +285,8 @@ fn two_digits(bytes: &[u8], at: usize) -> Option<i8> {
     are_digits.then(|| (tens - b'0') as i8 * 10 + (ones - b'0') as i8)
 }
 
-/// The JSON Pointer of an attribute. A hostile name may be as long as a request; the pointer is
-/// not.
+/// Returns the JSON Pointer of an attribute. It is truncated, since a hostile name may be as long
+/// as a request.
 pub(super) fn pointer(name: &str) -> String {
     let end = name.floor_char_boundary(limit::EXTENSION_NAME_BYTES_MAX);
     problem::child("", &name[..end])

@@ -1,4 +1,4 @@
-//! Media types (RFC 2045), as far as the broker looks at them.
+//! The parts of media types (RFC 2045) that the broker needs.
 
 /// Whether `text` is a media type: `type/subtype`, and whatever parameters follow a semicolon.
 #[must_use]
@@ -6,7 +6,7 @@ pub fn is_valid(text: &str) -> bool {
     split(essence(text), b'/').is_some_and(|(main, sub)| is_token(main) && is_token(sub))
 }
 
-/// Whether the media type says JSON: the subtype is `json` or ends in `+json`, in any case.
+/// Whether the subtype is `json` or ends in `+json`, ignoring case.
 #[must_use]
 pub fn is_json(text: &str) -> bool {
     split(essence(text), b'/').is_some_and(|(_, sub)| {
@@ -14,7 +14,7 @@ pub fn is_json(text: &str) -> bool {
     })
 }
 
-/// Media types outside of `text/` that are text all the same.
+/// Textual media types outside of `text/`.
 const TEXTS: [&str; 10] = [
     "application/xml",
     "application/x-www-form-urlencoded",
@@ -28,8 +28,8 @@ const TEXTS: [&str; 10] = [
     "application/sql",
 ];
 
-/// Whether the media type says text in UTF-8: `text/*`, XML, forms and the like. Text in another
-/// charset does not count: as a JSON string it would contradict its `charset`.
+/// Whether the media type denotes UTF-8 text: `text/*`, XML, forms and the like. Text in another
+/// charset is excluded: as a JSON string it would contradict its `charset`.
 #[must_use]
 pub fn is_utf8_text(text: &str) -> bool {
     let essence = essence(text).to_ascii_lowercase();

@@ -1,4 +1,4 @@
-//! An event as SQS and SNS have it: a text, and attributes that have types.
+//! Converts between events and messages of SQS and SNS, which have a text and typed attributes.
 //!
 //! A message attribute becomes an extension if its name and value are valid for one. All other
 //! attributes of the message are kept together, as JSON, in the extension `messageattributes`.
@@ -13,19 +13,19 @@ use super::{Attribute, Data, Event, media_type};
 use crate::json::depth;
 use crate::limit;
 
-/// The `type` of an event that came as a message and tells nothing else of itself.
+/// The `type` of an event that was sent as a message without CloudEvents attributes.
 pub const MESSAGE: &str = "millrace.message";
 
 /// The `type` of an event whose data is an SNS notification.
 pub const NOTIFICATION: &str = "millrace.notification";
 
-/// The extension with the attributes that are no extensions of their own.
+/// The extension that holds the message attributes which cannot be extensions themselves.
 pub const ATTRIBUTES: &str = "messageattributes";
 
-/// The extension with the texts that a message has for single protocols: a JSON object.
+/// The extension with a message's protocol-specific texts, as a JSON object.
 pub const TEXTS: &str = "messagetexts";
 
-/// The extension that tells the order of events from one source, as CloudEvents has it.
+/// The CloudEvents extension that orders the events of one source.
 pub const SEQUENCE: &str = "sequence";
 
 /// The extension with a deduplication id that a standard queue of SQS shows, and does not act on.
@@ -46,8 +46,8 @@ pub const TRACE: [&str; 2] = ["traceparent", "tracestate"];
 /// Prefix of the message attributes that hold attributes of a CloudEvent.
 const CLOUD_EVENT: &str = "ce_";
 
-/// Extensions that are no attributes of a message: the broker reads them, or they have a place of
-/// their own in a message.
+/// Extensions that do not become message attributes: the broker interprets them, or a message has a
+/// separate field for them.
 const OWN: [&str; 16] = [
     PATH,
     SQS_ID,
@@ -78,10 +78,10 @@ pub struct MessageAttribute {
     pub value: String,
 }
 
-/// An attribute as [`ATTRIBUTES`] has it, behind its name.
+/// The value of an attribute in [`ATTRIBUTES`].
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Kept {
+struct PackedAttribute {
     data_type: String,
     string_value: Option<String>,
     binary_value: Option<String>,
@@ -89,7 +89,7 @@ struct Kept {
     string_base64: Option<String>,
 }
 
-/// Whether an extension of this name is no attribute of a message.
+/// Whether the broker reserves this extension, so that it does not become a message attribute.
 #[must_use]
 pub fn is_own(extension: &str) -> bool {
     OWN.contains(&extension)
@@ -142,7 +142,7 @@ impl Event {
         let Some(text) = self.extension(ATTRIBUTES).map(Attribute::text) else {
             return 0;
         };
-        let Ok(attributes) = serde_json::from_str::<Vec<(String, Kept)>>(&text) else {
+        let Ok(attributes) = serde_json::from_str::<Vec<(String, PackedAttribute)>>(&text) else {
             return 0;
         };
 
@@ -185,23 +185,23 @@ impl Event {
         (self.kind == MESSAGE || escaped_len(text) > limit::EVENT_BYTES_MAX).then_some(text)
     }
 
-    /// The attributes of the event as a message. An event that did not come as one has attributes
-    /// that tell what it is: `ce_type`, `ce_source` and so on.
+    /// Returns the event's message attributes. An event that was not sent as a message also gets
+    /// `ce_type`, `ce_source` and so on.
     #[must_use]
     pub fn message_attributes(&self) -> Vec<MessageAttribute> {
         let extensions = self.extensions.iter().filter(|(name, _)| !is_own(name));
         let mut attributes: Vec<_> = extensions.map(of_extension).collect();
 
         let packed_json = self.extension(ATTRIBUTES).map(Attribute::text);
-        let packed =
-            packed_json.and_then(|json| serde_json::from_str::<Vec<(String, Kept)>>(&json).ok());
-        attributes.extend(packed.into_iter().flatten().map(of_kept));
+        let packed = packed_json
+            .and_then(|json| serde_json::from_str::<Vec<(String, PackedAttribute)>>(&json).ok());
+        attributes.extend(packed.into_iter().flatten().map(of_packed));
 
         if matches!(self.data, Data::Binary(_)) && self.packed_text().is_none() {
             attributes.push(text("dataencoding", "base64"));
         }
         if ![MESSAGE, NOTIFICATION].contains(&self.kind.as_str()) {
-            attributes.extend(self.told());
+            attributes.extend(self.cloud_event_attributes());
         }
         attributes
     }
@@ -223,7 +223,7 @@ impl Event {
     }
 
     /// The attributes of a CloudEvent that was not sent as a message.
-    fn told(&self) -> impl Iterator<Item = MessageAttribute> {
+    fn cloud_event_attributes(&self) -> impl Iterator<Item = MessageAttribute> {
         let names = [
             "specversion",
             "id",
@@ -261,12 +261,15 @@ fn of_extension((name, value): &(String, Attribute)) -> MessageAttribute {
     }
 }
 
-fn of_kept((name, kept): (String, Kept)) -> MessageAttribute {
-    let unpacked = || String::from_utf8(STANDARD.decode(kept.string_base64?).ok()?).ok();
-    let value = kept.string_value.or(kept.binary_value).or_else(unpacked);
+fn of_packed((name, packed): (String, PackedAttribute)) -> MessageAttribute {
+    let unpacked = || String::from_utf8(STANDARD.decode(packed.string_base64?).ok()?).ok();
+    let value = packed
+        .string_value
+        .or(packed.binary_value)
+        .or_else(unpacked);
     MessageAttribute {
         name,
-        kind: kept.data_type,
+        kind: packed.data_type,
         value: value.unwrap_or_default(),
     }
 }

@@ -28,14 +28,14 @@ const MEMBERS: [&str; 10] = [
 ];
 
 impl Event {
-    /// Reads one event from CloudEvents JSON text. The text is kept in [`Event::text`], so that the
-    /// event is stored as it came; the data is a slice of it wherever it needs no unescaping.
+    /// Parses one event from CloudEvents JSON text. The text is kept in [`Event::text`], so that
+    /// the event is stored unchanged. The data is a slice of it, unless it needs unescaping.
     ///
     /// An attribute that is null counts as absent. `data` becomes [`Data::Text`] when it is a
     /// string and `datacontenttype` names another media type than JSON, else [`Data::Json`];
-    /// `data_base64` becomes [`Data::Binary`]. JSON data is checked by the grammar alone:
-    /// [`Event::json_data`] reads it, whatever its numbers and characters, down to the depth that
-    /// the intake takes.
+    /// `data_base64` becomes [`Data::Binary`]. Only the syntax of JSON data is checked:
+    /// [`Event::json_data`] accepts any numbers and characters, down to the depth that a publish
+    /// allows.
     ///
     /// # Errors
     /// Every problem found (32 at most), never none. Codes: `malformed_json` (not JSON at all, or
@@ -54,7 +54,7 @@ impl Event {
     /// validated again, which saves time.
     ///
     /// # Errors
-    /// As [`Event::from_json`], but for [`Event::problems`].
+    /// As [`Event::from_json`], except those of [`Event::problems`].
     #[allow(
         clippy::needless_pass_by_value,
         reason = "the event keeps slices of the text: to its caller this is a hand-over"
@@ -72,12 +72,12 @@ impl Event {
         Some((event, rest))
     }
 
-    fn read(text: &Bytes, is_judged: bool) -> Result<Self, Vec<Problem>> {
+    fn read(text: &Bytes, validates: bool) -> Result<Self, Vec<Problem>> {
         let json = std::str::from_utf8(text).map_err(|error| vec![not_utf8(error)])?;
         let json = json.trim_matches([' ', '\t', '\r', '\n']);
         let draft =
             serde_json::from_str::<Draft<'_>>(json).map_err(|error| vec![unread(json, &error)])?;
-        let mut event = draft.finish(text, is_judged)?;
+        let mut event = draft.finish(text, validates)?;
         event.text = Some(text.slice_ref(json.as_bytes()));
         Ok(event)
     }
@@ -102,8 +102,8 @@ fn unread(json: &str, error: &serde_json::Error) -> Problem {
     )
 }
 
-/// The first attribute that is JSON, and yet no value that can be read: a number past the range of
-/// a double, or half of a surrogate pair.
+/// Finds the first attribute that is valid JSON but cannot be parsed: a number beyond the range of
+/// a double, or a lone surrogate.
 fn unreadable(json: &str) -> Option<Problem> {
     let members: BTreeMap<String, &RawValue> = serde_json::from_str(json).ok()?;
     let mut attributes = members.iter().filter(|(name, _)| *name != "data");
@@ -113,14 +113,14 @@ fn unreadable(json: &str) -> Option<Problem> {
     })
 }
 
-/// An event while it is read.
+/// A partly parsed event.
 #[derive(Default)]
 struct Draft<'a> {
     event: Event,
     specversion: Option<Cow<'a, str>>,
     data: Option<&'a RawValue>,
     data_base64: Option<Cow<'a, [u8]>>,
-    /// Which of `MEMBERS` have been there.
+    /// A bit for each of `MEMBERS` that has occurred.
     seen: u16,
     /// Names of extensions that were null.
     absent: Vec<Cow<'a, str>>,
@@ -128,7 +128,7 @@ struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    /// Notes that a member has come, and tells whether it is the first time.
+    /// Records a member, and returns whether this is its first occurrence.
     fn is_first(&mut self, name: &str) -> bool {
         let Some(index) = MEMBERS.iter().position(|member| *member == name) else {
             return true;
@@ -214,8 +214,8 @@ impl<'a> Draft<'a> {
         self.event.extension_count().max(self.absent.len()) > limit::EXTENSIONS_MAX
     }
 
-    /// The event, if nothing is wrong with it. `text` is what all this was read from.
-    fn finish(mut self, text: &Bytes, is_judged: bool) -> Result<Event, Vec<Problem>> {
+    /// Returns the event, or its problems. `text` is the text that was parsed.
+    fn finish(mut self, text: &Bytes, validates: bool) -> Result<Event, Vec<Problem>> {
         self.check_specversion();
         if self.has_too_many() {
             self.problem(too_many());
@@ -224,8 +224,8 @@ impl<'a> Draft<'a> {
             Ok(data) => self.event.data = data,
             Err(problem) => self.problem(problem),
         }
-        let judged = is_judged.then(|| self.event.problems());
-        for problem in judged.into_iter().flatten() {
+        let attribute_problems = validates.then(|| self.event.problems());
+        for problem in attribute_problems.into_iter().flatten() {
             if !self.is_reported(&problem.pointer) {
                 self.problem(problem);
             }
@@ -381,7 +381,7 @@ enum Scalar<'a> {
     Boolean(bool),
     Integer(i32),
     Text(Cow<'a, str>),
-    /// An object, an array, or a number that is not a whole one of 32 bits.
+    /// An object, an array, or a number that is not a 32-bit integer.
     Other,
 }
 
@@ -416,7 +416,7 @@ impl<'de> Visitor<'de> for ScalarVisitor {
         Ok(i32::try_from(value).map_or(Scalar::Other, Scalar::Integer))
     }
 
-    /// `-0`, `3.0` and `3e1` are whole numbers, too.
+    /// `-0`, `3.0` and `3e1` are integers, too.
     fn visit_f64<E>(self, value: f64) -> Result<Scalar<'de>, E> {
         let is_whole = value.fract() == 0.0 && value.abs() <= f64::from(i32::MAX) + 1.0;
         #[allow(

@@ -1,42 +1,42 @@
-//! JSON data as values. `serde_json` reads less than the grammar of JSON allows: no number past the
-//! range of a double, and no half of a surrogate pair. Such parts are replaced, so that all others
-//! can be read.
+//! Parses JSON data leniently. `serde_json` rejects two things that the JSON grammar allows:
+//! numbers beyond the range of a double, and lone surrogates. They are replaced, so that the rest
+//! can be parsed.
 
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::json::document;
 
-/// The value of JSON text; nothing when the text is not JSON, or is nested too deeply.
-pub(super) fn value(text: &[u8]) -> Option<Value> {
+/// Parses JSON text. Returns `None` if it is malformed, or nested too deeply.
+pub(super) fn parse(text: &[u8]) -> Option<Value> {
     let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
     if let Ok(value) = document::value(text) {
         return Some(value);
     }
     let text = std::str::from_utf8(text).ok()?;
     serde_json::from_str::<IgnoredAny>(text).ok()?;
-    document::value(readable(text).as_bytes()).ok()
+    document::value(replace_unparsable_tokens(text).as_bytes()).ok()
 }
 
-/// JSON text with all that `serde_json` cannot read replaced. The text has passed the grammar.
-fn readable(text: &str) -> String {
+/// Replaces the tokens that `serde_json` cannot parse. `text` must be well-formed JSON.
+fn replace_unparsable_tokens(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find(|c: char| matches!(c, '"' | '-' | '0'..='9')) {
         out.push_str(&rest[..at]);
         rest = &rest[at..];
         rest = if rest.starts_with('"') {
-            put_string(rest, &mut out)
+            append_string(rest, &mut out)
         } else {
-            put_number(rest, &mut out)
+            append_number(rest, &mut out)
         };
     }
     out.push_str(rest);
     out
 }
 
-/// Puts the number at the head of `text`, and gives what follows.
-fn put_number<'a>(text: &'a str, out: &mut String) -> &'a str {
+/// Appends the number at the start of `text`, clamped to a double's range, and returns the rest.
+fn append_number<'a>(text: &'a str, out: &mut String) -> &'a str {
     let end = text.find(|c: char| !matches!(c, '0'..='9' | '+' | '-' | '.' | 'e' | 'E'));
     let (number, rest) = text.split_at(end.unwrap_or(text.len()));
     match number.parse::<f64>() {
@@ -49,8 +49,9 @@ fn put_number<'a>(text: &'a str, out: &mut String) -> &'a str {
     rest
 }
 
-/// Puts the string at the head of `text`, and gives what follows.
-fn put_string<'a>(text: &'a str, out: &mut String) -> &'a str {
+/// Appends the string at the start of `text`, with U+FFFD for each lone surrogate, and returns the
+/// rest.
+fn append_string<'a>(text: &'a str, out: &mut String) -> &'a str {
     out.push('"');
     let mut rest = &text[1..];
     while let Some(at) = rest.find(['"', '\\']) {
@@ -60,18 +61,19 @@ fn put_string<'a>(text: &'a str, out: &mut String) -> &'a str {
             out.push('"');
             return after;
         }
-        // The grammar has an ASCII character behind each backslash.
+        // In well-formed JSON, an ASCII character follows each backslash.
         let length = escape_length(rest);
         let (escape, after) = rest.split_at(length);
-        let is_half = length == 6 && unit(escape).is_some_and(|unit| unit & 0xf800 == 0xd800);
-        out.push_str(if is_half { "\\ufffd" } else { escape });
+        let is_lone_surrogate =
+            length == 6 && unit(escape).is_some_and(|unit| unit & 0xf800 == 0xd800);
+        out.push_str(if is_lone_surrogate { "\\ufffd" } else { escape });
         rest = after;
     }
     out.push_str(rest);
     ""
 }
 
-/// The length of the escape at the head of `text`, in bytes; a surrogate pair is one.
+/// Returns the bytes of the escape at the start of `text`. A surrogate pair counts as one escape.
 fn escape_length(text: &str) -> usize {
     let high = |unit| (0xd800..0xdc00).contains(&unit);
     let low = |unit| (0xdc00..0xe000).contains(&unit);
@@ -82,7 +84,7 @@ fn escape_length(text: &str) -> usize {
     }
 }
 
-/// The UTF-16 unit of the escape `\uXXXX` at the head of `text`.
+/// Returns the UTF-16 code unit of the escape `\uXXXX` at the start of `text`.
 fn unit(text: &str) -> Option<u16> {
     let digits = text.strip_prefix("\\u")?.get(..4)?;
     u16::from_str_radix(digits, 16).ok()
@@ -114,7 +116,7 @@ mod tests {
             ),
             ("\u{feff}[1]", json!([1])),
         ] {
-            assert_eq!(value(text.as_bytes()), Some(want), "{text}");
+            assert_eq!(parse(text.as_bytes()), Some(want), "{text}");
         }
         for text in [
             "",
@@ -125,15 +127,15 @@ mod tests {
             "01e999",
             "\u{feff}\u{feff}1",
         ] {
-            assert_eq!(value(text.as_bytes()), None, "{text}");
+            assert_eq!(parse(text.as_bytes()), None, "{text}");
         }
     }
 
     #[test]
-    fn data_is_read_as_deep_as_it_is_taken() {
+    fn data_is_read_as_deep_as_a_publish_allows() {
         let levels = crate::limit::DATA_LEVELS_MAX;
         let text = format!("{}1e400{}", "[".repeat(levels), "]".repeat(levels));
-        assert!(value(text.as_bytes()).is_some());
+        assert!(parse(text.as_bytes()).is_some());
     }
 
     proptest! {
@@ -146,7 +148,7 @@ mod tests {
             let items: Vec<_> = strings.chain(numbers).collect();
             let text = format!("[{}]", items.join(" , "));
             prop_assert!(serde_json::from_str::<IgnoredAny>(&text).is_ok(), "{}", text);
-            let read = value(text.as_bytes());
+            let read = parse(text.as_bytes());
             prop_assert_eq!(read.and_then(|read| read.as_array().map(Vec::len)), Some(items.len()), "{}", text);
         }
     }

@@ -1,4 +1,4 @@
-//! What events are read from, what is wrong with others, and what they are stored as.
+//! Parsing, validation and the stored form of events.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::needless_pass_by_value)]
 
 use bytes::Bytes;
@@ -11,7 +11,7 @@ fn read(text: &str) -> Result<Event, Vec<crate::problem::Problem>> {
     Event::from_json(Bytes::copy_from_slice(text.as_bytes()))
 }
 
-/// A complete event with `extra` members; a null in `extra` takes the member away.
+/// A complete event with `extra` members. A null in `extra` removes the member.
 fn with(extra: Value) -> String {
     let mut event = json!({"specversion": "1.0", "id": "1", "source": "/s", "type": "t"});
     let members = event.as_object_mut().unwrap();

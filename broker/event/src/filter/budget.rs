@@ -12,7 +12,7 @@ pub struct Budget {
 pub struct Exhausted;
 
 impl Budget {
-    /// A budget of so many steps.
+    /// Creates a budget of `steps` steps.
     #[must_use]
     pub fn new(steps: u64) -> Self {
         Self { steps, spent: 0 }
@@ -57,7 +57,7 @@ impl Cost {
     /// Bytes that are scanned in one step.
     const STEP_BYTES: usize = 16;
 
-    /// The steps for a value with so many bytes of text.
+    /// Returns the steps for a value with `bytes` bytes of text.
     pub(super) fn of(self, bytes: usize) -> usize {
         self.steps + self.scans * (bytes / Self::STEP_BYTES)
     }

@@ -1,4 +1,4 @@
-//! Why a filter does not take an event, for people.
+//! Explains why a filter does not match an event.
 
 use std::cell::{OnceCell, RefCell};
 
@@ -8,15 +8,15 @@ use super::{Absence, Budget, Exhausted, Filter, FilterConfig, PropertyPaths, Sco
 use crate::event::Event;
 use crate::problem;
 
-/// Most bytes of a value that is shown.
+/// The maximum length of a quoted value, in bytes.
 const SHOWN_BYTES_MAX: usize = 120;
 
 /// Most filter steps for one explanation, which runs on a serving thread.
 const STEPS_MAX: u64 = 500_000;
 
 impl FilterConfig {
-    /// The first part of the filter that does not take the event, and what the event has there, in
-    /// a sentence; `None` when the filter takes the event.
+    /// Describes the first clause that does not match, and the event's value there. Returns `None`
+    /// if the filter matches.
     #[must_use]
     pub fn refusal(&self, event: &Event, absence: Absence) -> Option<String> {
         let filter = Filter::compile(self).ok()?.with_absence(absence);
@@ -39,7 +39,7 @@ impl FilterConfig {
             values: OnceCell::new(),
             budget: RefCell::new(Budget::new(STEPS_MAX)),
         };
-        if view.is_taken_by(filter)? {
+        if view.is_matched_by(filter)? {
             return Ok(None);
         }
         if filter.needs_data()
@@ -74,11 +74,11 @@ impl<'e> View<'e> {
         self.values.get_or_init(|| self.places.read(self.event))
     }
 
-    fn is_taken_by(&self, filter: &Filter) -> Result<bool, Exhausted> {
-        filter.takes_with(self.event, || self.values(), &mut self.budget.borrow_mut())
+    fn is_matched_by(&self, filter: &Filter) -> Result<bool, Exhausted> {
+        filter.matches_with(self.event, || self.values(), &mut self.budget.borrow_mut())
     }
 
-    /// Which member of `part` refuses the event. `part` is the object at `pointer`, below the
+    /// Finds the member of `part` that does not match. `part` is the object at `pointer`, below the
     /// properties of `path`.
     fn refused_by<'c>(
         &self,
@@ -88,7 +88,7 @@ impl<'e> View<'e> {
     ) -> Result<String, Exhausted> {
         let members = part.as_object().into_iter().flatten();
         for (name, value) in members {
-            if self.takes_alone(path, name, value)? {
+            if self.matches_alone(path, name, value)? {
                 continue;
             }
             let pointer = problem::child(pointer, name);
@@ -102,8 +102,8 @@ impl<'e> View<'e> {
         Ok(format!("{pointer} does not take the event"))
     }
 
-    /// Whether one member of a policy, without all others, takes the event.
-    fn takes_alone(&self, path: &[&str], name: &str, value: &Value) -> Result<bool, Exhausted> {
+    /// Whether one member of a policy matches the event on its own.
+    fn matches_alone(&self, path: &[&str], name: &str, value: &Value) -> Result<bool, Exhausted> {
         let path_bytes = path.iter().map(|name| name.len()).sum::<usize>();
         self.budget.borrow_mut().spend(path_bytes)?;
         let outwards = path.iter().rev();
@@ -114,7 +114,7 @@ impl<'e> View<'e> {
             ..FilterConfig::default()
         };
         Filter::compile(&alone).map_or(Ok(false), |filter| {
-            self.is_taken_by(&filter.with_absence(self.absence))
+            self.is_matched_by(&filter.with_absence(self.absence))
         })
     }
 
@@ -172,7 +172,7 @@ fn sentence(pointer: &str, wanted: &Value, found: Option<Value>) -> String {
     )
 }
 
-/// The value as JSON, cut if it is long.
+/// Formats the value as JSON, truncated if it is long.
 fn shown(value: &Value) -> String {
     let text = value.to_string();
     let end = text.floor_char_boundary(SHOWN_BYTES_MAX);

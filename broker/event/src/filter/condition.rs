@@ -26,9 +26,9 @@ pub(super) const OPERATORS: [&str; 8] = [
 /// A condition on one property.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Condition {
-    /// The property is there, with a value that is neither null nor the empty text.
+    /// The property has a value other than null and the empty string.
     Present,
-    /// The property is missing, null or the empty text.
+    /// The property is missing, null or the empty string.
     Absent,
     /// A value matches.
     Is(Matcher),
@@ -72,8 +72,8 @@ pub(super) enum Leaf<'a> {
     Boolean(bool),
     Number(Number<'a>),
     Text(Cow<'a, str>),
-    /// The value of an attribute. In the headers of a request every attribute is text, so a number
-    /// or a boolean in a filter is compared with what the text says.
+    /// The value of an attribute. In HTTP headers every attribute is a string, so it is parsed for
+    /// a comparison with a number or a boolean.
     Attribute(&'a str),
 }
 
@@ -154,7 +154,7 @@ impl Condition {
         }
     }
 
-    /// Reads a condition; reports what is wrong with it.
+    /// Parses a condition, and reports its problems.
     pub(super) fn parse(value: &Value, pointer: &str, problems: &mut Vec<Problem>) -> Option<Self> {
         let parsed = match value {
             Value::Object(operation) => parse_operation(operation, pointer),
@@ -188,11 +188,11 @@ impl Matcher {
                 let mut comparisons = comparisons.iter();
                 comparisons.all(|(comparison, operand)| comparison.holds(&number, operand))
             }),
-            text => leaf.text().is_some_and(|value| text.takes_text(value)),
+            text => leaf.text().is_some_and(|value| text.matches_text(value)),
         }
     }
 
-    fn takes_text(&self, text: &str) -> bool {
+    fn matches_text(&self, text: &str) -> bool {
         match self {
             Self::Null | Self::Boolean(_) | Self::Number(_) | Self::Numeric(_) => false,
             Self::Text(own) => *text == **own,
@@ -374,7 +374,7 @@ fn exact(value: &Value, pointer: &str) -> Result<Matcher, Problem> {
     }
 }
 
-/// `["=", 5]`, `["<", 5]`, or a range from below: `[">", 0, "<=", 5]`.
+/// `["=", 5]`, `["<", 5]`, or a range with its lower bound first: `[">", 0, "<=", 5]`.
 fn parse_numeric(operand: &Value, pointer: &str) -> Result<Matcher, Problem> {
     const GRAMMAR: &str = "must be [\"=\", number], one of <, <=, > and >= with its number, \
                            or a range as in [\">\", 0, \"<=\", 5]";
@@ -417,7 +417,7 @@ fn read_number(number: &serde_json::Number) -> Option<Number<'static>> {
     Number::read(&number.to_string()).map(Number::into_owned)
 }
 
-/// An address, a slash and a number of bits. Bits of the address past those do not count.
+/// Parses a network in CIDR notation. The host bits of the address are ignored.
 fn parse_network(operand: &Value, pointer: &str) -> Result<Matcher, Problem> {
     let network = operand.as_str().and_then(read_network);
     let (address, bits) = network.ok_or_else(|| {

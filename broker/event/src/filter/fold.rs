@@ -1,4 +1,4 @@
-//! Text without regard to case.
+//! Case-insensitive comparison of text.
 
 /// The full Unicode case folding of a text: two texts differ only in case if their foldings are
 /// equal. So Σ, σ and ς are the same, and ß is ss. Each character is mapped to lower case, to upper
@@ -6,7 +6,7 @@
 pub(super) fn fold(text: &str) -> impl DoubleEndedIterator<Item = char> {
     text.chars().flat_map(|character| {
         let lower = character.to_lowercase();
-        // The dotless i has no partner in the folding, but an upper case of its own.
+        // The dotless i folds to itself, although it has an upper case.
         let upper = lower.flat_map(|lower| match lower {
             'ı' => Cased::Kept(std::iter::once(lower)),
             _ => Cased::Upper(lower.to_uppercase()),
@@ -40,7 +40,7 @@ impl DoubleEndedIterator for Cased {
     }
 }
 
-/// Whether `text` is `folded`, which was folded before.
+/// Whether the case folding of `text` equals `folded`.
 pub(super) fn equals(text: &str, folded: &str) -> bool {
     fold(text).eq(folded.chars())
 }

@@ -1,4 +1,4 @@
-//! [`Index`]: finds the filters of a topic that may take an event, without trying all of them.
+//! [`Index`]: finds the filters of a topic that may match an event, without trying all of them.
 
 mod clue;
 mod key_tree;
@@ -17,9 +17,9 @@ use crate::filter::{Budget, Exhausted, Filter, Rule, Scope};
 /// Fewer filters than this are tried one after the other, which takes less time than a search.
 const INDEXED_MIN: usize = 16;
 
-/// Finds the filters that may take an event among those of a topic.
+/// Finds the filters of a topic that may match an event.
 ///
-/// Invariant: the candidates for an event include every filter that takes the event.
+/// Invariant: the candidates for an event include every filter that matches it.
 #[derive(Debug, Default)]
 pub struct Index {
     listed: FiltersByKey,
@@ -30,7 +30,7 @@ pub struct Index {
 }
 
 impl Index {
-    /// An index of `filters`, which are numbered in order, from 0 on. `None` takes every event.
+    /// Indexes `filters`, which are numbered in order from 0. `None` matches every event.
     pub fn new<'f>(filters: impl IntoIterator<Item = Option<&'f Filter>>) -> Self {
         let filters: Vec<Option<&Filter>> = filters.into_iter().collect();
         let mut listed = FiltersByKey::default();
@@ -67,8 +67,8 @@ impl Index {
         }
     }
 
-    /// Numbers of the filters that may take the event, in order: all others do not. `values` reads
-    /// the event's values, and is called only if a filter needs them.
+    /// Returns the numbers of the filters that may match the event, in order. `values` reads the
+    /// event's values, and is called only if a filter needs them.
     ///
     /// # Errors
     /// When the budget runs out.

@@ -11,7 +11,7 @@ use crate::problem::Problem;
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Keys(Vec<Pattern>);
 
-/// A pattern, word for word.
+/// A pattern, split into words.
 #[derive(Clone, Debug, PartialEq)]
 struct Pattern(Box<[Word]>);
 
@@ -33,7 +33,7 @@ impl Keys {
     }
 
     /// Whether a pattern matches the event's `routingkey`.
-    pub(super) fn take(&self, event: &Event, budget: &mut Budget) -> Result<bool, Exhausted> {
+    pub(super) fn matches(&self, event: &Event, budget: &mut Budget) -> Result<bool, Exhausted> {
         let Some(key) = key_of(event) else {
             return Ok(false);
         };
@@ -129,7 +129,7 @@ mod tests {
 
     use super::*;
 
-    /// The rules as they are said, at whatever cost.
+    /// A naive reference implementation of the rules.
     fn naive(pattern: &[&str], key: &[&str]) -> bool {
         match (pattern.split_first(), key.split_first()) {
             (None, None) => true,

@@ -38,8 +38,8 @@ impl<'a> Number<'a> {
         Some(Self::new(is_negative, (whole, fraction), exponent))
     }
 
-    /// Parses a number as SQS and SNS take it in an attribute: also `07`, `+7`, `7.` and `.5`, and
-    /// with white space around.
+    /// Parses a number as SQS and SNS accept it in an attribute: also `07`, `+7`, `7.` and `.5`,
+    /// and with surrounding white space.
     pub(super) fn read_loosely(text: &'a str) -> Option<Self> {
         let text = text.trim();
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -85,7 +85,7 @@ impl<'a> Number<'a> {
         }
     }
 
-    /// The number with digits of its own.
+    /// Copies the digits if they are borrowed.
     pub(super) fn into_owned(self) -> Number<'static> {
         Number {
             digits: Cow::Owned(self.digits.into_owned()),

@@ -7,10 +7,10 @@
 //! properties may be satisfied by different items of the same array.
 //!
 //! `exists` is about values, not objects: a property whose value is an object, null or the empty
-//! text does not exist. On data, a dot in a name is as good as a level: `{"a.b": …}` and `{"a":
-//! {"b": …}}` are the same policy, and see the member `b` of `a` as well as the member `a.b`. What
-//! differs from SNS: numbers are compared exactly, whatever their size, `$or` that is not a list of
-//! two or more objects is refused instead of read as a property, and the limits are
+//! string does not exist. On data, a dot in a name equals a level of nesting: `{"a.b": …}` and
+//! `{"a": {"b": …}}` are the same policy, and see the member `b` of `a` as well as the member
+//! `a.b`. Unlike in SNS, numbers of any size are compared exactly, `$or` that is not a list of two
+//! or more objects is refused instead of read as a property, and the limits are
 //! [`limit::FILTER_CONDITIONS_MAX`], [`limit::FILTER_DEPTH_MAX`] and
 //! [`limit::FILTER_WILDCARDS_MAX`].
 
@@ -83,7 +83,7 @@ pub(super) fn long_path(policy: &Value, pointer: &str, bytes: usize) -> Option<P
 }
 
 impl Policy {
-    /// Compiles a policy; reports what is wrong with it, in which case the result is of no use.
+    /// Compiles a policy, and reports its problems. If there are any, the result must not be used.
     pub(super) fn compile<'c>(
         policy: &'c Value,
         scope: Scope,
@@ -102,7 +102,7 @@ impl Policy {
         Self(expression)
     }
 
-    pub(super) fn takes_attributes(
+    pub(super) fn matches_attributes(
         &self,
         event: &Event,
         budget: &mut Budget,
@@ -115,8 +115,8 @@ impl Policy {
         })
     }
 
-    /// Whether the policy takes an event. `values` has the event's values for `scope`.
-    pub(super) fn takes_values(
+    /// Whether the policy matches an event. `values` has the event's values for `scope`.
+    pub(super) fn matches_values(
         &self,
         scope: Scope,
         absence: Absence,
@@ -132,13 +132,13 @@ impl Policy {
         self.0.holds(&mut |test| {
             let at_path = values.at(scope, &test.place).iter();
             let holds = test.holds_for(at_path.map(|(_, leaf)| leaf), budget)?;
-            Ok(holds && (!is_strict || !test.takes_absence() || *has_any))
+            Ok(holds && (!is_strict || !test.matches_absence() || *has_any))
         })
     }
 
     /// Whether the policy holds if none of its properties exists.
-    pub(super) fn takes_no_values(&self) -> bool {
-        self.0.holds(&mut |test| Ok(test.takes_absence())) == Ok(true)
+    pub(super) fn matches_no_values(&self) -> bool {
+        self.0.holds(&mut |test| Ok(test.matches_absence())) == Ok(true)
     }
 
     /// Visits the conditions on each property.
@@ -146,9 +146,9 @@ impl Policy {
         self.0.each_test(visit);
     }
 
-    /// The cheapest set of tests such that every event that the policy takes passes one of them,
-    /// and the sum of their costs. A test without a cost cannot be in the set; `None` if there is
-    /// no such set.
+    /// Returns the cheapest set of tests such that every matching event passes one of them, and the
+    /// sum of their costs. A test without a cost cannot be in the set; `None` if there is no such
+    /// set.
     pub(super) fn cheapest_tests(
         &self,
         cost: &impl Fn(&Test) -> Option<usize>,
@@ -220,7 +220,7 @@ impl Test {
             }
             is_present |= leaf.is_present();
         }
-        Ok(!is_present && self.takes_absence())
+        Ok(!is_present && self.matches_absence())
     }
 
     fn matches(&self, leaf: &Leaf<'_>) -> bool {
@@ -229,7 +229,7 @@ impl Test {
             .any(|condition| condition.matches(leaf))
     }
 
-    pub(super) fn takes_absence(&self) -> bool {
+    pub(super) fn matches_absence(&self) -> bool {
         self.conditions.contains(&Condition::Absent)
     }
 }
@@ -240,11 +240,11 @@ struct Compiler<'a> {
     problems: &'a mut Vec<Problem>,
     /// Conditions so far.
     conditions: usize,
-    /// Names from the root down to where the compiler stands.
+    /// The names from the root to the current property.
     path: Vec<&'a str>,
 }
 
-/// Takes the place of a part that was refused, after the reason was reported.
+/// A placeholder for an invalid part, whose problem has been reported.
 fn nothing() -> Expression {
     Expression::Any([].into())
 }

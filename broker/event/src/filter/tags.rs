@@ -18,7 +18,7 @@ impl Tags {
 
     /// Whether one of the event's `tags` (separated by commas, white space around them ignored,
     /// case kept) is a tag of the filter. An untagged event has none.
-    pub(super) fn take(&self, event: &Event, budget: &mut Budget) -> Result<bool, Exhausted> {
+    pub(super) fn matches(&self, event: &Event, budget: &mut Budget) -> Result<bool, Exhausted> {
         let Some(tags) = event.extension("tags").map(Attribute::text) else {
             return Ok(false);
         };
@@ -38,7 +38,7 @@ impl Tags {
     }
 }
 
-/// A tag that no event could have is a mistake.
+/// Rejects a tag that no event could have.
 fn check_tag(tag: &str) -> Result<(), String> {
     if tag.contains(',') || tag.trim() != tag || tag.chars().any(char::is_control) {
         return Err(

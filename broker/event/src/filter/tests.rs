@@ -1,5 +1,4 @@
-//! Filters as subscribers write them, on events as producers send them. The cases are in `cases/`,
-//! one a line.
+//! Tests filters against events. The cases are in `cases/`, one per line.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::needless_pass_by_value)]
 
 mod index;
@@ -22,8 +21,7 @@ fn event(attributes: Value) -> Event {
     Event::from_json(event.to_string().into()).unwrap()
 }
 
-/// An event with more members, as text: what a parser would refuse or change comes as it is
-/// written.
+/// An event with additional members, given as raw text so that no parser rejects or changes them.
 fn event_with(members: &str) -> Event {
     let required = r#"{"specversion":"1.0","id":"1","source":"/shop","type":"order.new"}"#;
     let mut all: BTreeMap<String, Box<RawValue>> = serde_json::from_str(required).unwrap();
@@ -147,7 +145,7 @@ fn data_is_asked_for_only_when_needed() {
     let filter = compile(&json!({"tags": ["a"]})).unwrap();
     assert!(!filter.needs_data());
     let unasked = || -> Values<'static> { panic!("tags do not need the data") };
-    let taken = filter.takes_with(&event(json!({})), unasked, &mut Budget::unlimited());
+    let taken = filter.matches_with(&event(json!({})), unasked, &mut Budget::unlimited());
     assert_eq!(taken, Ok(false));
     assert!(
         compile(&json!({"match": {"a": [1]}, "scope": "data"}))
@@ -302,7 +300,7 @@ fn values_are_read_once_for_all_filters() {
     let event = event(json!({"data": {"a": [1, {"b": 2}]}}));
     let places = PropertyPaths::of([&one, &two]);
     let values = places.read(&event);
-    let takes = |filter: &Filter| filter.takes_with(&event, || &values, &mut Budget::unlimited());
+    let takes = |filter: &Filter| filter.matches_with(&event, || &values, &mut Budget::unlimited());
     assert_eq!((takes(&one), takes(&two)), (Ok(true), Ok(false)));
 }
 

@@ -3,7 +3,7 @@
 use crate::filter::budget::Cost;
 use crate::limit;
 
-/// A pattern, taken apart at its wildcards.
+/// A pattern, split at its wildcards.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Wildcard {
     /// The part before the first wildcard.
@@ -18,7 +18,7 @@ impl Wildcard {
     /// Reads a pattern. `\*` is an asterisk, and `\\` a backslash.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// A message that describes the problem with the pattern.
     pub fn parse(pattern: &str) -> Result<Self, String> {
         let mut parts = split(pattern)?.into_iter().map(Into::into);
         let first = parts.next().unwrap_or_default();
@@ -119,7 +119,7 @@ mod tests {
 
     use super::*;
 
-    /// Tries every way.
+    /// A naive matcher that backtracks.
     fn naive(pattern: &[char], text: &[char]) -> bool {
         match (pattern.split_first(), text.split_first()) {
             (None, None) => true,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub struct Decimal(u32);
 
 impl Decimal {
-    /// A whole number.
+    /// Converts an integer.
     #[must_use]
     pub const fn whole(number: u16) -> Self {
         Self(number as u32 * 1_000)

@@ -1,9 +1,9 @@
 //! Arbitrary JSON inside a configuration.
 //!
-//! Text from clients and plugins becomes a [`Value`] only through this module. The reader of
-//! `Value` itself takes a member named `$serde_json::private::RawValue` for JSON in a string, and
-//! reads that string with a new count of levels. So a few kilobytes could overflow the stack, and a
-//! stored document with such a member could not be read again.
+//! Text from clients and plugins becomes a [`Value`] only through this module. `Value`'s own
+//! deserializer parses the string of a member named `$serde_json::private::RawValue` as JSON, with
+//! a fresh depth limit. So a few kilobytes could overflow the stack, and a stored document with
+//! such a member could not be read again.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ use crate::json::depth;
 use crate::limit;
 use crate::problem::Problem;
 
-/// The name of a member that `serde_json` keeps for itself.
+/// A member name that `serde_json` reserves.
 const RESERVED: &str = "$serde_json::private::RawValue";
 
 /// An arbitrary JSON document inside a configuration.

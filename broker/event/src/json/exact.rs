@@ -1,7 +1,7 @@
 //! Checks that the numbers of a document can be stored without rounding.
 //!
-//! Documents are kept as values whose numbers are integers of 64 bits or doubles. A number that is
-//! neither would come back as another one, and a filter would match its neighbours.
+//! Documents are stored as values whose numbers are 64-bit integers or doubles. Any other number
+//! would be rounded, and a filter would then match its neighbours.
 
 pub mod lossless;
 
@@ -12,19 +12,18 @@ use serde_json::value::RawValue;
 use crate::json::depth;
 use crate::problem::{self, Problem};
 
-/// Digits that tell each double from all others: past them a number is meant to be more exact than
-/// that.
+/// The significant digits that identify any double. A number with more needs a higher precision.
 const DOUBLE_DIGITS: usize = 17;
 
-/// Most levels in which the place of a number is looked for: all that `serde_json` parses. Members
+/// The maximum depth at which a number's pointer is searched: all that `serde_json` parses. Members
 /// that a parser skips can have any depth, and the search is recursive.
 const LEVELS_MAX: usize = 128;
 
-/// The first number that would change; `text` is JSON.
+/// Reports the first number in the JSON text that would be rounded.
 #[must_use]
 pub fn problem(text: &[u8]) -> Option<Problem> {
     let text = std::str::from_utf8(text).ok()?;
-    let number = numbers(text).find(|number| !is_kept(number))?;
+    let number = numbers(text).find(|number| !survives_f64(number))?;
     if depth::is_deeper(text.as_bytes(), LEVELS_MAX) {
         return Some(changed(number, ""));
     }
@@ -50,7 +49,7 @@ fn numbers(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The text after a JSON string. `text` begins behind the opening quote.
+/// Returns the text after a JSON string. `text` begins after the opening quote.
 fn after_string(text: &str) -> &str {
     let mut bytes = text.bytes().enumerate();
     while let Some((at, byte)) = bytes.next() {
@@ -63,7 +62,7 @@ fn after_string(text: &str) -> &str {
     ""
 }
 
-/// Finds the number again, with its place.
+/// Finds the first number that would be rounded, and reports it with its pointer.
 fn find(value: &RawValue, pointer: &str) -> Option<Problem> {
     let text = value.get();
     match text.as_bytes().first()? {
@@ -77,7 +76,7 @@ fn find(value: &RawValue, pointer: &str) -> Option<Problem> {
             let mut items = items.into_iter().enumerate();
             items.find_map(|(at, value)| find(value, &problem::child(pointer, &at.to_string())))
         }
-        b'-' | b'0'..=b'9' if !is_kept(text) => Some(changed(text, pointer)),
+        b'-' | b'0'..=b'9' if !survives_f64(text) => Some(changed(text, pointer)),
         _ => None,
     }
 }
@@ -91,8 +90,8 @@ fn changed(number: &str, pointer: &str) -> Problem {
     Problem::new(pointer, "invalid_value", detail)
 }
 
-/// Whether the value that is stored for a number is that number.
-fn is_kept(number: &str) -> bool {
+/// Whether a number keeps its value when it is stored: as a 64-bit integer, or else as a double.
+fn survives_f64(number: &str) -> bool {
     if !number.contains(['.', 'e', 'E']) {
         return number.parse::<i64>().is_ok() || number.parse::<u64>().is_ok();
     }

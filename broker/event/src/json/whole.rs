@@ -7,18 +7,18 @@ use std::marker::PhantomData;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, Unexpected, Visitor};
 
-/// 2^53: up to here a double holds every whole number exactly.
+/// 2^53: up to here a double holds every integer exactly.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// Reads a whole number that a `T` holds: for `deserialize_with`.
+/// Deserializes an integer that fits a `T`, for `deserialize_with`.
 ///
 /// # Errors
-/// When the value is no number, has a fraction, or does not fit.
+/// When the value is not a number, has a fraction, or does not fit.
 pub fn number<'de, D: Deserializer<'de>, T: TryFrom<u64>>(reader: D) -> Result<T, D::Error> {
     reader.deserialize_u64(Whole(PhantomData))
 }
 
-/// The same, or null.
+/// As [`number`], but also accepts null.
 ///
 /// # Errors
 /// Those of [`number`].
@@ -28,7 +28,7 @@ pub fn optional<'de, D: Deserializer<'de>, T: TryFrom<u64>>(
     reader.deserialize_option(Optional(PhantomData))
 }
 
-/// A list of them, or null.
+/// Deserializes a list of integers, or null.
 ///
 /// # Errors
 /// Those of [`number`].

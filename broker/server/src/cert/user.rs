@@ -10,16 +10,16 @@ use millrace_model::Name;
 use millrace_trust::{certificates, new_key, pem};
 use serde_json::json;
 
-use super::{authority, is_good_until, time, write};
+use super::{authority, is_valid_until, time, write};
 use crate::secret;
 
-/// What the URI of a user in a certificate begins with; the name follows.
+/// The prefix of a user's URI in a certificate. The name follows.
 const URI: &str = "millrace:user/";
 
-/// The list of the certificates that were revoked.
+/// The file name of the revocation list.
 const REVOKED: &str = "revoked.pem";
 
-/// What the key in the file of a user begins with. The certificate stands before the key.
+/// The first line of the key, which follows the certificate in a user's file.
 const KEY_BEGIN: &str = "-----BEGIN PRIVATE KEY-----";
 
 /// Makes a certificate and its key, in one file. An existing certificate is kept if it is still
@@ -37,9 +37,9 @@ pub(super) fn make(dir: &Path, user: &Name, days: u32, output: Output) -> Result
     }
 
     let lifetime = Duration::from_secs(u64::from(days) * 24 * 3_600);
-    let is_new = !is_good_until(dir, &file, SystemTime::now() + lifetime / 10);
+    let is_new = !is_valid_until(dir, &file, SystemTime::now() + lifetime / 10);
     if is_new {
-        if is_good_until(dir, &file, SystemTime::now()) {
+        if is_valid_until(dir, &file, SystemTime::now()) {
             keep(&file, &renewed_of(dir, user))?;
         }
         let key = key_of(&file)?;
@@ -95,7 +95,7 @@ pub(super) fn revoke(dir: &Path, user: &Name, output: Output) -> Result<()> {
     write(&list, &revoked.map_err(|why| anyhow!(why))?)?;
 
     fs::remove_file(&file).with_context(|| format!("cannot remove {shown}"))?;
-    // A folder that stays does no harm: its certificates would be listed once more.
+    // A leftover folder is harmless: its certificates would only be revoked again.
     let _ = fs::remove_dir_all(&renewed);
 
     let list_shown = list.display();
@@ -116,8 +116,8 @@ fn renewed_of(dir: &Path, user: &Name) -> PathBuf {
     dir.join(format!("renewed-{user}"))
 }
 
-/// Copies the certificate in `file` to `folder`, without its key. The certificate stays good after
-/// a renewal, so a revocation must name it, too.
+/// Copies the certificate in `file` to `folder`, without its key. The certificate stays valid after
+/// a renewal, so a revocation must include it.
 fn keep(file: &Path, folder: &Path) -> Result<()> {
     let text = pem::read(file).map_err(|why| anyhow!(why))?;
     let certificate = text.split(KEY_BEGIN).next().unwrap_or_default();
@@ -153,7 +153,7 @@ fn key_of(file: &Path) -> Result<String> {
     }
 }
 
-/// Replaces a file with a secret as a whole.
+/// Replaces a secret file atomically.
 fn replace(file: &Path, text: &str) -> Result<()> {
     let new = PathBuf::from(format!("{}.new", file.display()));
     // Left over by a command that was interrupted.

@@ -1,4 +1,4 @@
-//! `millrace check FILE`: whether somebody has changed the records that `millrace audit --save`
+//! `millrace check FILE`: verifies the hash chain of the records that `millrace audit --save`
 //! wrote.
 
 use std::net::IpAddr;
@@ -50,7 +50,7 @@ pub(super) fn run(file: &Path, out: Output) -> anyhow::Result<()> {
             linked.with_context(|| format!("{name}: line {count} is not an audit record"))?;
 
         let sequence = linked.record.sequence;
-        // The broker may have dropped what came before the first one.
+        // The broker may have dropped earlier records.
         let is_first = count == 1 && sequence > 1;
         ensure!(
             is_first || linked.follows(before),

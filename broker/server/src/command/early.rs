@@ -10,9 +10,9 @@ use super::mistakes::path;
 /// The options that every client command has, each with a value.
 const OPTIONS: [&str; 3] = ["--server", "--profile", "--output"];
 
-/// Moves these options behind the command, where clap looks for them. They are not global options
-/// of `millrace`, because `serve` would inherit them.
-pub(super) fn behind_the_command(root: &Command, words: &[OsString]) -> Vec<OsString> {
+/// Moves these options after the command, where clap expects them. They are not global options of
+/// `millrace`, because `serve` would inherit them.
+pub(super) fn move_after_command(root: &Command, words: &[OsString]) -> Vec<OsString> {
     let end = end_of_options(words);
     if end <= 1 {
         return words.to_vec();
@@ -66,7 +66,7 @@ mod tests {
             ),
         ] {
             let words: Vec<_> = typed.split(' ').map(OsString::from).collect();
-            let words = behind_the_command(&definition(), &words);
+            let words = move_after_command(&definition(), &words);
             assert_eq!(words.join(" ".as_ref()), read, "{typed}");
         }
     }

@@ -46,8 +46,8 @@ const GROUPS: [Group; 5] = [
     },
 ];
 
-/// The commands that `redo`, `resend` and `retry` have succeeded. Only the reference lists them.
-const SUCCEEDED: [(&str, &str); 5] = [
+/// The commands that `redo`, `resend` and `retry` supersede. Only the reference lists them.
+const SUPERSEDED: [(&str, &str); 5] = [
     ("queue", "retry"),
     ("queue", "redrive"),
     ("queue", "rewind"),
@@ -61,8 +61,7 @@ Start with `millrace serve`, and follow the quick start at
 http://127.0.0.1:7440/docs to write and apply a millrace.yaml.
 ";
 
-/// The same command with a help text that shows its subcommands in groups, which clap cannot do by
-/// itself.
+/// Sets a help text that lists the subcommands in groups, which clap cannot do by itself.
 pub(super) fn grouped(command: Command) -> Command {
     let styles = command.get_styles().clone();
     let header = *styles.get_header();
@@ -99,9 +98,9 @@ pub(super) fn grouped(command: Command) -> Command {
     command.help_template(StyledStr::from(template))
 }
 
-/// The same command, whose help lists only the present words for "again".
-pub(super) fn without_succeeded(mut command: Command) -> Command {
-    for (parent, name) in SUCCEEDED {
+/// Hides the superseded commands from the help.
+pub(super) fn without_superseded(mut command: Command) -> Command {
+    for (parent, name) in SUPERSEDED {
         command = command.mut_subcommand(parent, |parent| {
             parent.mut_subcommand(name, |older| older.hide(true))
         });
@@ -121,7 +120,7 @@ mod tests {
 
     use super::super::{Cli, definition};
 
-    /// A terminal of the usual size shows that much.
+    /// The lines and columns of a typical terminal.
     const SCREEN: (usize, usize) = (42, 80);
 
     #[test]

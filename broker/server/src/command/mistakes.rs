@@ -1,7 +1,7 @@
-//! Words that people bring along from other brokers and tools, and the words that are meant here.
+//! Suggests Millrace's commands and flags for the terms of other brokers and tools.
 //!
-//! clap finds what is spelled alike (`--delay` for `--delay-seconds`). These tables know what is
-//! called otherwise (`--visibility-timeout`, `consume`).
+//! clap suggests similar spellings (`--delay-seconds` for `--delay`). These tables cover synonyms
+//! (`--visibility-timeout`, `consume`).
 
 use std::ffi::OsString;
 
@@ -9,8 +9,8 @@ use clap::Command;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-/// Flags: those that are meant, some with a value, and what they are called elsewhere. The first
-/// one that the command has is suggested; a name without dashes is an argument that has no flag.
+/// Our flags, some with a value, and their synonyms in other tools. The first flag that the command
+/// has is suggested. A name without dashes is a positional argument.
 const FLAGS: &[(&[&str], &str)] = &[
     (
         &["--server"],
@@ -192,8 +192,8 @@ const FLAGS: &[(&[&str], &str)] = &[
     (&["--output"], "--format --yaml -o"),
 ];
 
-/// Commands: those that are meant, and what they are called elsewhere. The first one that can be
-/// typed there is suggested.
+/// Our commands, and their synonyms in other tools. The first command that is valid at that
+/// position is suggested.
 const COMMANDS: &[(&[&str], &str)] = &[
     (
         &["receive"],
@@ -281,7 +281,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["explain"], "dry-run simulate try"),
 ];
 
-/// Words for which there is no command, and what there is in its place.
+/// Words that have no equivalent command, each with a tip.
 const NO_COMMANDS: &[(&str, &str)] = &[
     ("version", "'millrace --version' prints the version"),
     (
@@ -330,7 +330,7 @@ fn command_tip(
     Some(format!("use '{suggestion}' instead"))
 }
 
-/// Puts our tip in the place of clap's guess.
+/// Replaces clap's suggestion with our tip.
 fn set_tip(error: &mut clap::Error, tip: String) {
     for guess in [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand] {
         error.remove(guess);
@@ -339,7 +339,7 @@ fn set_tip(error: &mut clap::Error, tip: String) {
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
 }
 
-/// The word that clap does not know; of `--flag=value` the flag.
+/// Returns the word that clap rejected. For `--flag=value`, that is the flag.
 fn unknown_word(error: &clap::Error) -> Option<String> {
     let context = [ContextKind::InvalidArg, ContextKind::InvalidSubcommand];
     context.into_iter().find_map(|kind| match error.get(kind) {
@@ -424,7 +424,7 @@ fn suggest_argument(command: &Command, meant: &str) -> Option<String> {
     }
 }
 
-/// The command that is meant by a word: within the innermost command, else from the root.
+/// Returns the command to suggest for a word. Searches the innermost command, and then the root.
 fn meant_command(root: &Command, path: &[&Command], word: &str) -> Option<String> {
     let innermost = path.last().copied().unwrap_or(root);
     if let Some(meant) = suggestions(COMMANDS, word).find(|meant| exists(innermost, meant)) {
@@ -446,7 +446,7 @@ fn no_command(word: &str) -> Option<&'static str> {
     row.map(|(_, tip)| *tip)
 }
 
-/// The command that is meant by a verb in front of its noun: `create queue`, `list topics`.
+/// Returns the command to suggest for a verb before its noun: `create queue`, `list topics`.
 fn with_noun_first(root: &Command, words: &[OsString], verb: &str) -> Option<String> {
     let mut after = words.iter().skip_while(|word| *word != verb).skip(1);
     let noun = after.next()?.to_str()?;

@@ -1,5 +1,5 @@
-//! The pages of `broker/docs` that list commands, settings and error codes are as the program has
-//! them: what stands below the mark of each page is written by these tests.
+//! Keeps the reference pages for commands, settings and error codes in `broker/docs` up to date.
+//! These tests generate the text below each page's marker.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -12,7 +12,7 @@ use millrace_gateway::{CODES, Code, REASONS};
 use super::whole_definition;
 use crate::code::{FOUND, place};
 
-/// Ends what people write on a page.
+/// Separates the hand-written part of a page from the generated one.
 const MARK: &str = "<!-- Written by a test: UPDATE=1 cargo test --workspace --bin millrace -->\n";
 
 /// Compares what follows the mark of a page, or writes it with `UPDATE=1`.
@@ -99,7 +99,7 @@ fn setting_entry(setting: &Arg) -> String {
     format!("### `{key}`\n\n{forms}\n\n{}\n\n", wrapped(&about, ""))
 }
 
-/// The subcommands that people use.
+/// The subcommands that are not hidden.
 fn shown(command: &Command) -> impl Iterator<Item = &Command> {
     let is_shown = |it: &&Command| !it.is_hide_set() && it.get_name() != "help";
     command.get_subcommands().filter(is_shown)
@@ -185,7 +185,7 @@ fn about(argument: &Arg) -> (String, Option<String>) {
     (text.trim().to_owned(), default.map(str::to_owned))
 }
 
-/// Words of a help text as Markdown: one paragraph, in which `<` begins no HTML.
+/// Converts a help text to one paragraph of Markdown, with `<` escaped.
 fn prose(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     words.join(" ").replace('<', "\\<")

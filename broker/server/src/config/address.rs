@@ -9,8 +9,7 @@ use millrace_cli::client::address::host_and_port;
 use serde::{Deserialize, Serialize};
 
 /// An address to listen on, written `HOST:PORT`. The host is an IP address or a name such as
-/// `localhost`; no host, as in `:7440`, means every IPv4 address of the machine. Port 0 takes a
-/// free one.
+/// `localhost`. An empty host, as in `:7440`, means all IPv4 interfaces. Port 0 picks a free port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct ListenAddress {
@@ -20,7 +19,7 @@ pub(crate) struct ListenAddress {
 }
 
 impl ListenAddress {
-    /// This port of this machine alone.
+    /// Returns `127.0.0.1:port`.
     pub(crate) fn local(port: u16) -> Self {
         Self {
             host: Ipv4Addr::LOCALHOST.to_string(),
@@ -42,11 +41,11 @@ impl ListenAddress {
         self.port == 0
     }
 
-    /// The address to bind. A name gives its first IPv4 address if it has one: clients look for the
-    /// broker at 127.0.0.1 unless they are told otherwise, and `localhost` often names `::1` first.
+    /// Returns the address to bind, and blocks during the DNS lookup. IPv4 is preferred, because
+    /// clients connect to 127.0.0.1 by default, and `localhost` often resolves to `::1` first.
     ///
     /// # Errors
-    /// When the name cannot be resolved. Blocks while it is.
+    /// When the host name cannot be resolved.
     pub(crate) fn resolve(&self) -> io::Result<SocketAddr> {
         if self.host.is_empty() {
             return Ok(SocketAddr::from((Ipv4Addr::UNSPECIFIED, self.port)));
@@ -74,7 +73,7 @@ impl TryFrom<String> for ListenAddress {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        text.parse().map_err(|wrong| format!("`{text}`: {wrong}"))
+        text.parse().map_err(|error| format!("`{text}`: {error}"))
     }
 }
 

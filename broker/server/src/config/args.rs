@@ -392,5 +392,5 @@ const OTHERS: &str = "Compatible APIs";
 /// Heading of the flags about encryption.
 const TLS: &str = "TLS";
 
-/// Heading of the flags that a node alone does not need.
+/// Heading of the flags that a single node does not need.
 const CLUSTER: &str = "Cluster";

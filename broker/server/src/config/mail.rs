@@ -6,7 +6,7 @@ use millrace_push::Mailer;
 use super::Config;
 
 impl Config {
-    /// What writes e-mails, if there is a mail server.
+    /// Creates the mailer, if an SMTP server is configured.
     ///
     /// # Errors
     /// [`Usage`] when its settings are wrong.

@@ -1,4 +1,4 @@
-//! The list of a cluster's first members.
+//! The list of a cluster's initial members.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,7 +20,7 @@ impl Members {
         &self.0
     }
 
-    /// Whether none is named: a node alone.
+    /// Whether the list is empty, as for a single node.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -42,7 +42,7 @@ impl FromStr for Members {
             .filter(|part| !part.is_empty())
         {
             let Member { node, address } = member(part)?;
-            // All pods of Kubernetes get one text, which ends with the pod itself.
+            // In Kubernetes, all pods share one template, which ends with the pod itself.
             let known = members.entry(node).or_insert_with(|| address.clone());
             if *known != address {
                 return Err(format!("node {node} has two addresses"));

@@ -6,13 +6,13 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A URL that may have a password in it. No log and no response shows that.
+/// A URL that may contain a password, which must not appear in logs or responses.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct SecretUrl(pub(super) String);
 
 impl SecretUrl {
-    /// The URL without user and password, for people.
+    /// Returns the URL without its credentials, for display.
     pub(super) fn masked(&self) -> String {
         match self.0.rsplit_once('@') {
             Some((own, server)) => {

@@ -1,4 +1,4 @@
-//! What the settings may be.
+//! Parsing and validation of the settings.
 
 use std::io::Write;
 
@@ -31,7 +31,7 @@ fn the_example_file_equals_the_defaults() {
 
 #[test]
 fn the_example_file_shows_every_setting() {
-    // Settings whose default is worked out when the broker starts stand behind a comment sign.
+    // Settings whose default is computed at startup are commented out.
     let is_setting = |line: &&str| line.contains(" = ") && !line.starts_with("# ");
     let settings: Vec<&str> = EXAMPLE
         .lines()

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause before another attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Whoever starts the node is its operator. No token in the file of operators has this number.
+/// The file is applied with an operator's rights. No operator token has this number.
 const OPERATOR: PrincipalId = PrincipalId::Operator(u64::MAX);
 
 /// The file of `--apply`.

@@ -1,5 +1,5 @@
-//! The certificates that this node shows, to clients and to other nodes: used anew when their files
-//! change, and told of when they end.
+//! The certificates that this node presents to clients and peers. Reloads them when their files
+//! change, and warns before they expire.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -19,26 +19,26 @@ use prometheus_client::registry::Registry;
 use super::{peers, tls};
 use crate::config::Config;
 
-/// From this time on before a certificate ends, the log says so.
+/// How long before a certificate's expiry the warnings begin.
 const REMIND_FROM: Duration = Duration::from_secs(14 * 24 * 3_600);
 
-/// How often it does.
+/// The interval between these warnings.
 const REMIND_EVERY: Duration = Duration::from_secs(24 * 3_600);
 
-/// The certificates that this node shows.
+/// The certificates that this node presents.
 #[derive(Clone, Debug)]
 pub(super) struct Certificates {
-    /// To clients; without it they speak http.
+    /// For clients. Without it, they use plain HTTP.
     pub(super) clients: Option<Arc<ServerTls>>,
-    /// To other nodes.
+    /// For other nodes.
     peers: Option<Arc<PeerTls>>,
 }
 
 impl Certificates {
-    /// Reads what the configuration names.
+    /// Loads the configured certificates.
     ///
     /// # Errors
-    /// When something cannot be read, used or made.
+    /// When a certificate cannot be read, used or generated.
     pub(super) fn load(config: &Config, listens: SocketAddr) -> anyhow::Result<Self> {
         let peers = config.peer_files()?;
         let peers = peers.map(|files| PeerTls::load(config.node, files));
@@ -51,7 +51,7 @@ impl Certificates {
         })
     }
 
-    /// How this node talks to others.
+    /// Returns the encryption of peer connections.
     pub(super) fn encryption(&self, allow_plaintext: bool) -> Encryption {
         Encryption {
             guard: self.peers.clone().map(peers::guard),
@@ -59,13 +59,13 @@ impl Certificates {
         }
     }
 
-    /// Uses files that change from then on, and reminds of certificates that end. Never ends.
+    /// Reloads changed files, and warns of expiring certificates. Never returns.
     pub(super) async fn follow(self, service: Service) {
         let clients = async {
             if let Some(clients) = self.clients.clone() {
                 let tls = Arc::clone(&clients);
                 let read = |read| {
-                    told("clients", read);
+                    log_reload("clients", read);
                     service
                         .auth()
                         .end_logins(|certificate| tls.has_revoked(certificate));
@@ -75,7 +75,7 @@ impl Certificates {
         };
         let peers = async {
             if let Some(peers) = self.peers.clone() {
-                peers.follow(|read| told("peers", read)).await;
+                peers.follow(|read| log_reload("peers", read)).await;
             }
         };
         tokio::join!(clients, peers, self.remind());
@@ -94,7 +94,7 @@ impl Certificates {
         }
     }
 
-    /// When each certificate ends, in seconds since 1970.
+    /// When each certificate expires, in seconds since 1970.
     fn expiries(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let clients = self.clients.as_ref().and_then(|tls| tls.expires());
         let peers = self.peers.as_ref().and_then(|tls| tls.expires());
@@ -103,7 +103,7 @@ impl Certificates {
             .filter_map(|(certificate, expires)| Some((certificate, expires?)))
     }
 
-    /// Makes the ends of the certificates known to `registry`, which reads them at each scrape.
+    /// Registers the expiry times as metrics, which are read at each scrape.
     pub(super) fn register_metrics(&self, registry: &mut Registry) {
         registry.register_collector(Box::new(self.clone()));
     }
@@ -131,7 +131,7 @@ impl Collector for Certificates {
     }
 }
 
-fn told(certificate: &'static str, read: Result<(), String>) {
+fn log_reload(certificate: &'static str, read: Result<(), String>) {
     match read {
         Ok(()) => tracing::info!(certificate, "reloaded the certificate"),
         Err(why) => tracing::warn!(
@@ -142,7 +142,7 @@ fn told(certificate: &'static str, read: Result<(), String>) {
     }
 }
 
-/// The reminder of a certificate that ends soon; `None` while there is time. Both times are since
+/// Returns the warning for a certificate that expires soon, or else `None`. Both times are since
 /// 1970.
 fn reminder(expires: Duration, now: Duration) -> Option<String> {
     match expires.checked_sub(now) {

@@ -5,7 +5,7 @@ use millrace_model::Fault;
 
 use crate::config::Config;
 
-/// Why the broker cannot start on its data; with the commands that mend it, if something is lost.
+/// Returns the error for a fault at startup. It includes recovery commands if data is lost.
 pub(super) fn at_start(config: &Config, fault: &Fault) -> anyhow::Error {
     let data = config.data.display();
     let reason = format!("cannot start on the data directory {data}: {fault}");
@@ -37,7 +37,7 @@ pub(super) fn while_running(config: &Config, fault: &Fault) -> anyhow::Error {
     anyhow!("{fault}\n  `millrace check {data}` lists all damaged data.\n{remedies}")
 }
 
-/// The two ways to get whole data again.
+/// Describes the two ways to recover the data.
 fn remedies(config: &Config) -> String {
     let data = config.data.display();
     let node = config.node;

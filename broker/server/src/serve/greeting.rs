@@ -7,12 +7,12 @@ use std::path::Path;
 use crate::config::{Config, LogFormat};
 use crate::serve::tls::own_certificate;
 
-/// Where clients look for a broker unless they are told otherwise.
+/// The address that clients use by default.
 const DEFAULT_SERVER: &str = "http://127.0.0.1:7440";
 
-/// Greets a person at a terminal before the log begins: what listens where, and what to try first.
-/// Without a terminal, the log names the data directory. Nothing is said if the start fails in a
-/// moment, since another broker has the data.
+/// On a terminal, prints the addresses and first steps before the log begins. Without a terminal,
+/// the log names the data directory. Prints nothing if another broker has locked the directory,
+/// since the start is about to fail.
 ///
 /// # Errors
 /// When standard output cannot be written to.
@@ -34,7 +34,7 @@ pub(super) fn greet(config: &Config, listens: SocketAddr) -> io::Result<()> {
     Ok(())
 }
 
-/// Prints the line for which programs wait: the broker serves now.
+/// Prints the line that tells programs that the broker is serving.
 ///
 /// # Errors
 /// When standard output cannot be written to.
@@ -49,12 +49,12 @@ fn print(text: &str) -> io::Result<()> {
     out.flush()
 }
 
-/// What listens where, where the data is, and what to try first.
+/// Describes the addresses, the data directory, and the first commands to try.
 fn first_steps(config: &Config, listens: SocketAddr, data: &Path, program: &str) -> String {
     let has_tls = config.tls_cert.is_some() || config.tls_self_signed;
     let scheme = if has_tls { "https" } else { "http" };
     let server = format!("{scheme}://{}", reachable(listens));
-    // `cargo run` starts the program by its path, and then it is rarely found by its name.
+    // `cargo run` starts the program by its path, and then it is rarely in `PATH`.
     let program = if program.contains('/') {
         program
     } else {

@@ -1,4 +1,4 @@
-//! What the node remembers of its queues, topics and the like.
+//! The node's metric history.
 
 use std::fmt;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(super) fn open(
 /// The metric for the memory that the history takes.
 struct History(Arc<Watcher>);
 
-/// Makes the size of the history known to `registry`, which reads it at each scrape.
+/// Registers the size of the history as a metric, which is read at each scrape.
 pub(super) fn register_metrics(watcher: &Arc<Watcher>, registry: &mut Registry) {
     registry.register_collector(Box::new(History(Arc::clone(watcher))));
 }

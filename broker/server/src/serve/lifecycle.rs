@@ -1,4 +1,4 @@
-//! A running node: from the first client to the last one.
+//! The lifecycle of a node, from serving its first request to its shutdown.
 
 use std::convert::Infallible;
 use std::io;
@@ -157,7 +157,7 @@ impl Lifecycle<'_> {
     }
 }
 
-/// The signals that order a stop.
+/// The signals that request a shutdown.
 pub(super) struct Signals {
     terminate: Signal,
     interrupt: Signal,

@@ -1,4 +1,4 @@
-//! The addresses for clients: one for everything, or a second one for the APIs of other services.
+//! The listeners for clients: the main one, and an optional one for the compatible APIs.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use crate::config::{Config, ListenAddress};
 
-/// What clients connect to.
+/// The sockets that clients connect to.
 pub(super) struct Listeners {
     main: Listener,
     /// For the APIs of other services, if they have an address of their own.
@@ -21,10 +21,10 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    /// Listens at the addresses of the configuration.
+    /// Binds the configured addresses.
     ///
     /// # Errors
-    /// When one of them cannot be listened on.
+    /// When one of them cannot be bound.
     pub(super) fn open(config: &Config) -> anyhow::Result<Self> {
         let others = config.other_apis_listen.as_ref();
         let others = others.map(|address| listen("other_apis_listen", address));
@@ -34,15 +34,15 @@ impl Listeners {
         })
     }
 
-    /// The address at which the broker's own API is.
+    /// Returns the address of the native API.
     ///
     /// # Errors
-    /// When the operating system does not tell.
+    /// When the operating system cannot report it.
     pub(super) fn address(&self) -> io::Result<SocketAddr> {
         self.main.socket.local_addr()
     }
 
-    /// Whether only clients of this machine reach them.
+    /// Whether all listeners are on loopback addresses.
     ///
     /// # Errors
     /// As [`Listeners::address`].
@@ -66,7 +66,7 @@ impl Listeners {
         (Self { main, others }, result)
     }
 
-    /// Serves clients, in tasks that end once the sender of `stopped` is gone.
+    /// Serves clients, in tasks that end once the sender of `stopped` is dropped.
     pub(super) fn serve(
         self,
         gateway: &Gateway,
@@ -114,10 +114,10 @@ fn advice(error: ErrorKind) -> &'static str {
     }
 }
 
-/// The address that a setting means.
+/// Resolves the address of a setting.
 ///
 /// # Errors
-/// When it is a name that nobody knows.
+/// When its host name cannot be resolved.
 pub(super) fn resolve(setting: &str, address: &ListenAddress) -> anyhow::Result<SocketAddr> {
     let resolved = address.resolve();
     resolved.with_context(|| format!("{setting}: cannot resolve {address}"))

@@ -16,13 +16,12 @@ use tracing_subscriber::{EnvFilter, Layer as _, fmt};
 use crate::config::LogFormat;
 use escaping::{EscapedFields, EscapedJson};
 
-/// What is logged when `MILLRACE_LOG` says nothing: our own lines from `info`, those of libraries
-/// from `warn`. Openraft warns of every attempt to reach a peer that is away; that it is away is
-/// told once, by our own lines.
+/// The filter if `MILLRACE_LOG` is unset: `info` for the broker, and `warn` for libraries. Openraft
+/// warns of every attempt to reach an unavailable peer, which the broker logs only once.
 const DEFAULT: &str = "warn,openraft=error,millrace=info";
 
-/// Starts logging. `MILLRACE_LOG` says what is logged, as in `MILLRACE_LOG=debug`. Where there are
-/// spans of requests, each line of a request names its span, with the id of the request.
+/// Starts logging, with the filter in `MILLRACE_LOG`, such as `debug`. If requests have spans, each
+/// line of a request includes its span, with the request id.
 ///
 /// # Errors
 /// [`Usage`] when `MILLRACE_LOG` has something that is neither a level nor `TARGET=LEVEL`.
@@ -51,15 +50,15 @@ fn subscriber(
         LogFormat::Json => lines.json().with_writer(|| EscapedJson).boxed(),
     };
 
-    // Lines name their request, and nothing else of the target. Without a hint, the lines of all
-    // levels would be looked at.
+    // Of the tracing spans, log lines show only the request's. Without a level hint, the filter
+    // would run for all levels.
     let is_line = filter_fn(|metadata| metadata.target() != SPANS || metadata.name() == REQUEST)
         .with_max_level_hint(LevelFilter::TRACE);
     let lines = lines.with_filter(filter.and(is_line));
 
     let registry = tracing_subscriber::registry().with(lines);
-    // An absent layer in an `Option` wants every span of every library: a tenth of the processor
-    // time of a publish.
+    // A `None` layer would enable every span of every library, which costs a tenth of the CPU time
+    // of a publish.
     Ok(match traces {
         Some(traces) => Box::new(registry.with(traces.layer())),
         None => Box::new(registry),

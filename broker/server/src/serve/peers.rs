@@ -1,5 +1,4 @@
-//! Joins the certificates of nodes with the connections between them, which know nothing of each
-//! other.
+//! Adapts the nodes' TLS certificates to the peer transport. Neither depends on the other.
 
 use std::io;
 use std::sync::Arc;

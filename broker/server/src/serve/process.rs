@@ -1,4 +1,4 @@
-//! What the process takes of the machine: for `/metrics`, and for the other nodes.
+//! The resource usage of the process, for `/metrics` and for the other nodes.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use prometheus_client::metrics::MetricType;
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
-/// What this process takes now. What the system does not tell is 0.
+/// Returns the current usage. A value that the system does not report is 0.
 pub(super) fn usage() -> Usage {
     Usage {
         cpu_micros: cpu_micros(),

@@ -1,4 +1,4 @@
-//! The secrets that all nodes share, from which those of access keys follow.
+//! The secrets that all nodes share, from which the secrets of access keys are derived.
 
 use std::path::{Path, PathBuf};
 
@@ -15,8 +15,8 @@ const SECRET_BYTES_MIN: usize = 16;
 /// How many comments are tried as the secret of existing keys.
 const COMMENTS_MAX: usize = 16;
 
-/// The file of the shared secrets: the configured one or, for a node alone, one in the data
-/// directory. A node alone creates the file if it is missing.
+/// Returns the file of the shared secrets: the configured one or, for a single node, one in the
+/// data directory. A single node creates the file if it is missing.
 ///
 /// # Errors
 /// When the file cannot be written.
@@ -31,14 +31,14 @@ pub(super) fn file(config: &Config) -> anyhow::Result<Option<PathBuf>> {
     Ok(Some(file))
 }
 
-/// Gives the service the secrets of a file, one a line.
+/// Gives the service the secrets of a file, one per line.
 ///
-/// Release 0.1.0 takes a byte order mark (BOM) for a part of its line, and keys that were made then
+/// Release 0.1.0 treats a byte order mark (BOM) as part of its line, and keys that it created
 /// depend on that. So each line counts both with and without a BOM, however the file is saved. New
-/// keys use the line as it is written, which nodes of that release with the same file know.
+/// keys use the line as it is written, so that nodes of that release accept them.
 ///
 /// # Errors
-/// What is wrong with the file.
+/// When the file is unreadable or invalid.
 pub(super) fn share(file: &Path, service: &Service) -> anyhow::Result<()> {
     let name = file.display();
     let text = read_with_boms(file).context("shared_secrets")?;
@@ -46,7 +46,7 @@ pub(super) fn share(file: &Path, service: &Service) -> anyhow::Result<()> {
     let (comments, mut secrets): (Vec<_>, Vec<_>) =
         lines.partition(|line| unmarked(line).starts_with('#'));
 
-    // That release took a comment behind a BOM for a secret. It may be the only one.
+    // That release treated a comment after a BOM as a secret. It may be the only one.
     if secrets.is_empty() {
         secrets.extend(
             comments
@@ -77,7 +77,7 @@ pub(super) fn share(file: &Path, service: &Service) -> anyhow::Result<()> {
         }
     }
 
-    // Existing keys may also come from a comment that once stood behind a BOM.
+    // Existing keys may also be derived from a comment that once followed a BOM.
     let fallbacks = comments.into_iter().take(COMMENTS_MAX).map(marked);
     let fallbacks: Vec<_> = fallbacks.collect();
     service
@@ -109,7 +109,7 @@ fn marked(line: &str) -> String {
     format!("{BOM}{}", line.trim_start_matches(BOM).trim_end())
 }
 
-/// Reads the file again whenever it changes. Never ends.
+/// Reloads the file whenever it changes. Never returns.
 pub(super) async fn follow(file: PathBuf, service: Service) {
     let reload = || share(&file, &service).map_err(|error| error.to_string());
     let report = |result: Result<(), String>| match result {

@@ -8,7 +8,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
-/// Tells how many spans were sent and dropped.
+/// Reports how many spans were sent and dropped.
 #[derive(Debug)]
 pub(super) struct Spans(pub(super) Arc<SpanCounts>);
 

@@ -6,18 +6,18 @@ use millrace_service::Service;
 use sd_notify::NotifyState;
 
 /// The time between two checks whether the broker is ready.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time between two status messages of a ready broker, if systemd has no watchdog.
 const STATUS_EVERY: Duration = Duration::from_secs(10);
 
 /// How many keep-alive messages are sent in one watchdog interval.
-const SIGNS: u32 = 3;
+const KEEP_ALIVES: u32 = 3;
 
-/// Reports readiness once. Sends keep-alive messages and the present status all the time. Never
-/// ends.
+/// Reports readiness once, and sends keep-alive messages and the status periodically. Never
+/// returns.
 pub(super) async fn follow(service: Service) {
-    let sign_every = sd_notify::watchdog_enabled().map(|most| most / SIGNS);
+    let keep_alive_interval = sd_notify::watchdog_enabled().map(|most| most / KEEP_ALIVES);
     let mut is_ready = false;
     loop {
         let reasons = service.admin().unready();
@@ -30,26 +30,26 @@ pub(super) async fn follow(service: Service) {
             is_ready = true;
             states.push(NotifyState::Ready);
         }
-        tell(&states);
+        notify(&states);
         let pause = match is_ready {
-            true => sign_every.unwrap_or(STATUS_EVERY),
-            false => LOOK_EVERY,
+            true => keep_alive_interval.unwrap_or(STATUS_EVERY),
+            false => POLL_INTERVAL,
         };
         tokio::time::sleep(pause).await;
     }
 }
 
-/// Says that the broker stops, as it was told to.
+/// Reports that an orderly shutdown has begun.
 pub(super) fn stopping() {
-    tell(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
+    notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }
 
-/// Whether anybody listens.
-pub(super) fn is_there() -> bool {
+/// Whether systemd expects notifications.
+pub(super) fn is_listening() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-fn tell(states: &[NotifyState<'_>]) {
+fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::warn!(%error, "cannot send the status to systemd");
     }

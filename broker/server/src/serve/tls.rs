@@ -1,4 +1,4 @@
-//! The certificate that clients are served with.
+//! The server certificate for client connections.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -11,10 +11,10 @@ use millrace_trust::{ServerFiles, ServerTls, self_signed};
 use crate::config::Config;
 use crate::secret;
 
-/// The certificate that the configuration asks for, if it does.
+/// Loads the configured certificate, if there is one.
 ///
 /// # Errors
-/// When it cannot be read, used or made.
+/// When it cannot be read, used or generated.
 pub(super) fn load(config: &Config, listens: SocketAddr) -> anyhow::Result<Option<Arc<ServerTls>>> {
     let (certificate, key) = match (&config.tls_cert, &config.tls_key) {
         (Some(certificate), Some(key)) => (certificate.clone(), key.clone()),
@@ -31,12 +31,12 @@ pub(super) fn load(config: &Config, listens: SocketAddr) -> anyhow::Result<Optio
     Ok(Some(Arc::new(tls)))
 }
 
-/// The file of a certificate that the broker made for itself.
+/// Returns the path of the self-signed certificate.
 pub(super) fn own_certificate(data: &Path) -> PathBuf {
     data.join("tls").join("certificate.pem")
 }
 
-/// Certificate and key below the data directory, which are made at the first start.
+/// Returns the self-signed certificate and its key, and generates them at the first start.
 fn own(data: &Path, listens: SocketAddr) -> anyhow::Result<(PathBuf, PathBuf)> {
     let certificate = own_certificate(data);
     let key = certificate.with_file_name("key.pem");
@@ -55,7 +55,7 @@ fn own(data: &Path, listens: SocketAddr) -> anyhow::Result<(PathBuf, PathBuf)> {
         self_signed(names).map_err(|why| anyhow!("cannot create a certificate: {why}"))?;
     let write = || {
         fs::create_dir_all(data.join("tls"))?;
-        // What a start before has left behind.
+        // An earlier start may have left a key without a certificate.
         let _ = fs::remove_file(&key);
         secret::create(&key, &made_key)?;
         fs::write(&certificate, made)

@@ -11,11 +11,11 @@ use millrace_trust::{PluginKeys, Tokens, pem};
 use crate::config::Config;
 use crate::secret;
 
-/// The tokens of the configured file, which a node alone makes if it is missing. Without the
-/// setting clients need no token, so other machines may not reach the broker unless that is meant.
+/// Loads the operator tokens. A single node creates the file if it is missing. Without the setting,
+/// clients need no token, so the broker must be local or have `allow_no_auth`.
 ///
 /// # Errors
-/// [`Usage`], or what is wrong with the file.
+/// [`Usage`], or a problem with the file.
 pub(super) fn load(config: &Config, is_local: bool) -> anyhow::Result<Option<Arc<Tokens>>> {
     let Some(file) = &config.operator_tokens else {
         if !is_local && !config.allow_no_auth {
@@ -29,7 +29,7 @@ pub(super) fn load(config: &Config, is_local: bool) -> anyhow::Result<Option<Arc
         }
         return Ok(None);
     };
-    // Only a node alone makes a token: all nodes of a cluster need the same file.
+    // Only a single node generates a token: all nodes of a cluster need the same file.
     if config.cluster.is_empty() && secret::create_token(file)? {
         tracing::info!(file = %file.display(), "created an operator token");
     }
@@ -40,7 +40,7 @@ pub(super) fn load(config: &Config, is_local: bool) -> anyhow::Result<Option<Arc
 /// The identity providers of the configured file.
 ///
 /// # Errors
-/// What is wrong with the file.
+/// When the file is unreadable or invalid.
 pub(super) fn providers(config: &Config) -> anyhow::Result<Option<Arc<Providers>>> {
     let file = config.identity_providers.as_deref();
     let proxy = config.proxy()?;
@@ -50,10 +50,10 @@ pub(super) fn providers(config: &Config) -> anyhow::Result<Option<Arc<Providers>
     Ok(providers.map(Arc::new))
 }
 
-/// The keys of the configured file, whose plugins are taken.
+/// Loads the public keys that may sign plugins.
 ///
 /// # Errors
-/// What is wrong with the file.
+/// When the file is unreadable or invalid.
 pub(super) fn plugin_keys(config: &Config) -> anyhow::Result<Option<Arc<PluginKeys>>> {
     let Some(file) = &config.plugin_keys else {
         return Ok(None);
@@ -64,15 +64,16 @@ pub(super) fn plugin_keys(config: &Config) -> anyhow::Result<Option<Arc<PluginKe
     Ok(Some(Arc::new(keys)))
 }
 
-/// Tells what came of a changed file with identity providers.
-pub(super) fn tell_providers(read: Result<(), String>) {
+/// Logs the result of reloading the identity providers.
+pub(super) fn log_providers_reload(read: Result<(), String>) {
     match read {
         Ok(()) => tracing::info!("reloaded the identity providers"),
         Err(why) => tracing::warn!(why, "the new identity providers cannot be used"),
     }
 }
 
-/// Reloads the tokens when their file changes, and ends the requests of removed ones. Never ends.
+/// Reloads the tokens when their file changes, and ends the requests of removed ones. Never
+/// returns.
 pub(super) async fn follow((tokens, service): (Arc<Tokens>, Service)) {
     let reloaded = |read: Result<Vec<u64>, String>| match read {
         Ok(removed) => {

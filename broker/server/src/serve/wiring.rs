@@ -41,7 +41,7 @@ const STOP_MAX: Duration = Duration::from_secs(30);
 /// reverse order.
 ///
 /// # Errors
-/// What kept the broker from starting, or made it stop.
+/// The cause of a failed start, or of an unplanned stop.
 pub(super) async fn run(
     config: Config,
     startup: Option<Startup>,
@@ -83,14 +83,14 @@ pub(super) async fn run(
     let node_reports = Arc::new(StatsRegistry::default());
     let watcher = history::open(&config, &cluster, &node_reports);
 
-    let (service, gateway, supervisor, senders) = front(
+    let (service, gateway, supervisor, senders) = build_service(
         (&cluster, &host, &watcher, backtests),
         (&config, config.mailer()?, config.outgoing()?, push_status),
         (&certificates, tokens.clone(), providers.clone(), is_local),
         tokens::plugin_keys(&config)?,
         registry(spans, &config.data),
     );
-    call_default_account(&config, &service)?;
+    reserve_default_account(&config, &service)?;
     let unready_reason = startup.is_some().then_some(Startup::PENDING);
     service.admin().set_unready(unready_reason);
     load_shared_secrets(&config, &service, &supervisor)?;
@@ -135,7 +135,7 @@ fn load_shared_secrets(
     Ok(())
 }
 
-/// Starts the work that the broker does without a request.
+/// Starts the background jobs.
 fn run_jobs(
     supervisor: &Supervisor,
     service: &Service,
@@ -164,7 +164,7 @@ fn run_jobs(
     supervisor.spawn("field_samples", service.clone(), samples);
     let renewal = |service: Service| async move { service.auth().run_lease_renewal().await };
     supervisor.spawn("access_lease", service.clone(), renewal);
-    if systemd::is_there() {
+    if systemd::is_listening() {
         supervisor.spawn("systemd", service.clone(), systemd::follow);
     }
 }
@@ -183,7 +183,7 @@ fn run_reloads(
         supervisor.spawn("tokens", (tokens, service.clone()), tokens::follow);
     }
     if let Some(providers) = providers {
-        let reload = |providers: Arc<Providers>| providers.follow(tokens::tell_providers);
+        let reload = |providers: Arc<Providers>| providers.follow(tokens::log_providers_reload);
         supervisor.spawn("providers", providers, reload);
     }
 }
@@ -217,8 +217,8 @@ fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<Clust
     Ok(options)
 }
 
-/// The plugins of this node. They are compiled by this very program, and kept beside the log and
-/// the tables.
+/// Creates the plugin host. It compiles plugins with this executable, and caches them beside the
+/// log and the tables.
 fn sandbox(
     components: Arc<StoredComponents>,
     config: &Config,
@@ -251,9 +251,8 @@ fn user_cache(data: &Path) -> Option<PathBuf> {
     })
 }
 
-/// The ways in which clients can show who they are, and whether only clients of this machine reach
-/// the broker.
-type Proofs<'c> = (
+/// The sources of client authentication, and whether the broker listens only on loopback addresses.
+type Authenticators<'c> = (
     &'c Certificates,
     Option<Arc<Tokens>>,
     Option<Arc<Providers>>,
@@ -274,10 +273,10 @@ fn registry(spans: Arc<SpanCounts>, data: &Path) -> Registry {
 
 /// Makes the service, the gateway in front of it, and the components that send requests themselves.
 /// All of them add their metrics to `registry`.
-fn front(
+fn build_service(
     (cluster, host, watcher, backtests): (&Arc<Cluster>, &Arc<Host>, &Arc<Watcher>, Arc<Backtests>),
     (config, mailer, outgoing, push_status): (&Config, Option<Mailer>, Outgoing, Arc<PushStatus>),
-    (certificates, tokens, providers, is_local): Proofs<'_>,
+    (certificates, tokens, providers, is_local): Authenticators<'_>,
     plugin_keys: Option<Arc<PluginKeys>>,
     mut registry: Registry,
 ) -> (Service, Gateway, Supervisor, Senders) {
@@ -349,8 +348,8 @@ fn front(
     (service, gateway, supervisor, (pusher, notifications, links))
 }
 
-/// Keeps the number free by which clients of AWS know the default account.
-fn call_default_account(config: &Config, service: &Service) -> Result<(), Usage> {
+/// Reserves the account ID by which AWS SDKs know the default account.
+fn reserve_default_account(config: &Config, service: &Service) -> Result<(), Usage> {
     let alias = config.aws_account.parse().unwrap_or_default();
     let called = service.auth().call_default_account(alias);
     called.map_err(|denied| Usage::new(format!("aws_account: {denied}")))

@@ -155,7 +155,7 @@ impl Matcher {
         let event = Event::from_stored(stored.clone()).ok();
         let result = event.and_then(|event| {
             filter
-                .takes_with(&event, || paths.read(&event), &mut budget)
+                .matches_with(&event, || paths.read(&event), &mut budget)
                 .ok()
         });
         if result.is_none() {

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::*;
 
-/// A key with its public half.
+/// A key pair.
 struct Signer {
     algorithm: Algorithm,
     key: EncodingKey,
@@ -40,7 +40,7 @@ fn signer(algorithm: Algorithm) -> Signer {
             let public = json!({"kty": "RSA", "n": text(parts.n), "e": text(parts.e)});
             let der = aws_lc_rs::encoding::AsDer::as_der(&pair).unwrap();
             let der: aws_lc_rs::encoding::Pkcs8V1Der<'_> = der;
-            // PKCS#1, which lies in PKCS#8 behind a head.
+            // The PKCS#1 key follows the header of PKCS#8.
             (EncodingKey::from_rsa_der(&der.as_ref()[26..]), public)
         }
     };
@@ -52,7 +52,7 @@ fn signer(algorithm: Algorithm) -> Signer {
 }
 
 impl Signer {
-    /// The public half under a name, with more fields.
+    /// Returns the public key as a JWK with this id and additional fields.
     fn public(&self, id: &str, more: &Value) -> Value {
         let mut key = self.public.clone();
         key["kid"] = id.into();
@@ -94,7 +94,7 @@ fn strings_of_a_token_are_never_read_as_more_levels() {
     }
 }
 
-/// Good claims, with others in place of some.
+/// Returns valid claims, overridden by `others`.
 fn claims(others: &Value) -> Value {
     let mut claims = json!({
         "iss": "https://id.example", "aud": ["a", "millrace"], "sub": "ann", "exp": now() + 300,
@@ -197,7 +197,7 @@ fn the_jwt_algorithm_comes_from_the_key_and_not_the_token() {
     let with = |header: Value, signature: &str| {
         format!("{}.{claims_part}.{signature}", text(header.to_string()))
     };
-    // The public key is no secret: whoever took it for one would take this.
+    // A verifier that used the public key as an HMAC secret would accept this token.
     let public = own.public["n"].as_str().unwrap();
     let mut header = Header::new(Algorithm::HS256);
     header.kid = Some("1".to_owned());

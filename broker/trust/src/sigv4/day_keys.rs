@@ -1,4 +1,4 @@
-//! The keys of those who sign, which are good for a day.
+//! Caches derived signing keys, each of which is valid for one day.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,27 +6,26 @@ use std::sync::Arc;
 use aws_lc_rs::hmac::Key;
 use parking_lot::RwLock;
 
-/// Most keys that are remembered. When one more comes, all others are forgotten.
+/// The maximum number of cached keys. Adding one more clears the cache.
 const KEYS_MAX: usize = 1_024;
 
-/// The longest credential that is remembered, in bytes: a client can name any region and service.
+/// The longest credential that is cached, in bytes: a client can name any region and service.
 const CREDENTIAL_BYTES_MAX: usize = 256;
 
-/// The keys of those who signed requests lately. Making one takes longer than all else that a
-/// signature costs.
+/// The signing keys of recent requests. Deriving a key costs more than the rest of a verification.
 #[derive(Default)]
 pub struct DayKeys(RwLock<HashMap<String, (String, Arc<Key>)>>);
 
 impl DayKeys {
-    /// The key that was made of `secret` for a credential: id, day, region and service.
+    /// Returns the key derived from `secret` for a credential: id, day, region and service.
     pub(super) fn get(&self, credential: &str, secret: &str) -> Option<Arc<Key>> {
         let known = self.0.read();
         let (own, key) = known.get(credential)?;
         (own == secret).then(|| Arc::clone(key))
     }
 
-    /// Remembers a key. Only those who have the secret may come so far: else strangers could make
-    /// the broker forget the keys of others.
+    /// Caches a key. Call it only after a successful verification, or an attacker could evict the
+    /// keys of others.
     pub(super) fn remember(&self, credential: &str, secret: &str, key: Arc<Key>) {
         if credential.len() > CREDENTIAL_BYTES_MAX {
             return;
@@ -38,7 +37,7 @@ impl DayKeys {
         known.insert(credential.to_owned(), (secret.to_owned(), key));
     }
 
-    /// How many keys are remembered.
+    /// The number of cached keys.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.0.read().len()

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-/// The names of `SignedHeaders`; none if one comes twice. The text that is signed has the value of
-/// each: that of a long header, named thousands of times, would take gigabytes.
+/// Parses `SignedHeaders`. Returns an empty set if a name is repeated: the canonical request has a
+/// value for each name, so a long header that is named thousands of times would take gigabytes.
 pub(crate) fn names(signed: &str) -> HashSet<&str> {
     let names: HashSet<_> = signed.split(';').collect();
     let has_repeats = names.len() != signed.split(';').count();

@@ -97,7 +97,7 @@ fn a_request_that_a_client_signs_is_verified() {
         let read = read.expect("complete");
         let known = DayKeys::default();
         let verify = |secret: &str| read.verify(secret, case.request, &known);
-        // A secret that is replaced is as wrong as any other, though its key is known.
+        // A replaced secret is rejected, although its key is cached.
         for _ in 0..2 {
             assert_eq!(verify("another"), Err(Wrong::Mismatch));
             assert_eq!(verify(SECRET), Ok(()), "{header}");

@@ -115,7 +115,7 @@ impl Matches {
             }
 
             let mut passes = |filter: Option<&Filter>| match filter {
-                Some(filter) => filter.takes_with(event, values, budget),
+                Some(filter) => filter.matches_with(event, values, budget),
                 None => Ok(true),
             };
             let mut is_match = passes(ready.filter.as_deref())?;

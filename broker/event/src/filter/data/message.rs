@@ -13,7 +13,7 @@ use crate::filter::number::Number;
 /// The type of an attribute that has several values: a JSON array.
 const ARRAY: &str = "String.Array";
 
-/// The values of the attributes with these names, which are in order.
+/// Reads the values of the attributes with these names, which must be sorted.
 pub(super) fn read(names: &[Box<str>], event: &Event) -> Vec<Found<'static>> {
     let mut values = Vec::new();
     for attribute in event.message_attributes() {

@@ -28,7 +28,7 @@ impl<'e> Text<'e> {
         self.0.first().copied()
     }
 
-    /// Takes `byte`, if it is the next one.
+    /// Consumes `byte`, if it is next.
     pub(super) fn take(&mut self, byte: u8) -> Option<()> {
         if self.peek()? != byte {
             return None;
@@ -37,7 +37,7 @@ impl<'e> Text<'e> {
         Some(())
     }
 
-    /// Takes a string, if one is next.
+    /// Consumes a string, if one is next.
     pub(super) fn string(&mut self) -> Option<Quoted<'e>> {
         if self.peek()? != b'"' {
             return None;
@@ -60,7 +60,7 @@ impl<'e> Text<'e> {
         Some(Quoted { text, has_escapes })
     }
 
-    /// Takes a number, `true`, `false` or `null`.
+    /// Consumes a number, `true`, `false` or `null`.
     pub(super) fn word(&mut self) -> Option<&'e str> {
         self.peek()?;
         let ends = |byte: &u8| matches!(byte, b',' | b']' | b'}' | b' ' | b'\t' | b'\n' | b'\r');
@@ -70,7 +70,7 @@ impl<'e> Text<'e> {
         std::str::from_utf8(word).ok()
     }
 
-    /// Takes a value, however deep it is nested.
+    /// Skips a value of any depth.
     pub(super) fn skip(&mut self) -> Option<()> {
         let mut depth = 0_usize;
         loop {
@@ -88,7 +88,7 @@ impl<'e> Text<'e> {
                 }
                 b',' | b':' => self.0 = &self.0[1..],
                 _ => {
-                    self.word_of_some_length()?;
+                    self.non_empty_word()?;
                 }
             }
             if depth == 0 {
@@ -97,14 +97,14 @@ impl<'e> Text<'e> {
         }
     }
 
-    /// Takes a word that is not empty. So a loop over malformed text always advances or ends.
-    fn word_of_some_length(&mut self) -> Option<&'e str> {
+    /// Consumes a non-empty word, so that a loop over malformed text always advances or ends.
+    fn non_empty_word(&mut self) -> Option<&'e str> {
         self.word().filter(|word| !word.is_empty())
     }
 }
 
 impl<'e> Quoted<'e> {
-    /// The text. Half of a surrogate pair, which no text can have, is U+FFFD.
+    /// Unescapes the string. A lone surrogate becomes U+FFFD.
     pub(super) fn read(&self) -> Option<Cow<'e, str>> {
         if self.has_escapes {
             return serde_json::from_slice::<Lenient>(self.text)
@@ -116,7 +116,7 @@ impl<'e> Quoted<'e> {
     }
 }
 
-/// A string that may have halves of surrogate pairs.
+/// A string that may contain lone surrogates.
 struct Lenient(String);
 
 impl<'de> Deserialize<'de> for Lenient {

@@ -1,4 +1,4 @@
-//! [`IndexKey`]: what a value must have for a condition to take it.
+//! [`IndexKey`]: what a value must have to match a condition.
 
 use std::cell::OnceCell;
 
@@ -6,14 +6,14 @@ use crate::filter::condition::{Comparison, Condition, Matcher};
 use crate::filter::fold;
 use crate::filter::number::Number;
 
-/// Longest piece of a text that is looked up. Longer ones are cut, which may only add candidates.
+/// The longest substring that is looked up. Longer ones are truncated, which only adds candidates.
 const PIECE_BYTES_MAX: usize = 128;
 
 /// How many bytes of a text are case-folded for a lookup. Folding shrinks a text to a third at
 /// most, so the result covers the longest piece.
 const FOLDED_BYTES_MAX: usize = 4 * PIECE_BYTES_MAX;
 
-/// What a value must have for a condition to take it.
+/// What a value must have to match a condition.
 #[derive(Debug, PartialEq, Hash)]
 pub(super) enum IndexKey<'a> {
     /// Any value.
@@ -25,7 +25,7 @@ pub(super) enum IndexKey<'a> {
     Text(Shape, &'a str),
 }
 
-/// Which piece of a text is looked at. The lengths are in bytes.
+/// Which substring of a text is looked up. The lengths are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Shape {
     Whole,
@@ -37,7 +37,7 @@ pub(super) enum Shape {
 }
 
 impl<'a> IndexKey<'a> {
-    /// What the condition asks for; none when it takes the absence of a value.
+    /// Returns the key of a condition, or `None` if it matches an absent value.
     pub(super) fn of(condition: &'a Condition) -> Option<Self> {
         match condition {
             Condition::Absent => None,
@@ -84,7 +84,7 @@ impl<'a> IndexKey<'a> {
     }
 }
 
-/// A text that pieces are taken of.
+/// A text whose substrings are looked up.
 pub(super) struct TextForms<'a> {
     text: &'a str,
     /// The beginning of the text, folded once it is needed.
@@ -99,7 +99,7 @@ impl<'a> TextForms<'a> {
         }
     }
 
-    /// The piece of this shape; none when the text has none that a condition could ask for.
+    /// Returns the substring of this shape, or `None` if no condition could match one.
     pub(super) fn piece(&self, shape: Shape) -> Option<&str> {
         let is_short = |text: &&str| text.len() <= PIECE_BYTES_MAX;
         match shape {

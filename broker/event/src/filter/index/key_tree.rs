@@ -10,7 +10,7 @@ use crate::filter::{Budget, Exhausted};
 /// node takes two hundred times the memory of a short word.
 const INDEXED_WORDS_MAX: usize = 8;
 
-/// Patterns that begin with the same words share them.
+/// A trie: patterns that begin with the same words share nodes.
 #[derive(Debug, Default)]
 pub(super) struct KeyTree {
     /// The first one is the root, if there is any.
@@ -21,11 +21,11 @@ pub(super) struct KeyTree {
 #[derive(Debug, Default)]
 struct Node {
     literals: BTreeMap<Box<str>, usize>,
-    /// Where `*` leads.
+    /// The child for `*`.
     one: Option<usize>,
-    /// Where `#` leads.
+    /// The child for `#`.
     many: Option<usize>,
-    /// Whether `#` leads here, which takes any number of words.
+    /// Whether this node is a `#`, which matches any number of words.
     is_many: bool,
     /// Filters with a pattern that ends here.
     filters: Vec<usize>,
@@ -50,7 +50,7 @@ impl KeyTree {
         }
     }
 
-    /// Where `word` leads from `node`: to a new node, if no pattern went there yet.
+    /// Returns the child of `node` for `word`, and creates it if it is missing.
     fn after(&mut self, node: usize, word: &Word) -> usize {
         let next = self.nodes.len();
         let from = &mut self.nodes[node];
@@ -91,8 +91,8 @@ impl KeyTree {
                 let node = &self.nodes[index];
                 let count_before = next.len();
 
-                // The word leads on as a literal or as a one-word wildcard. A wildcard for many
-                // words can also take it, and stay where it is.
+                // The word advances by a literal or by `*`. A `#` node can also consume it, and
+                // stay active.
                 let stays = node.is_many.then_some(index);
                 let literal = node.literals.get(word).copied();
                 for successor in [stays, literal, node.one].into_iter().flatten() {

@@ -2,9 +2,8 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Numbers of filters, listed under *marks*: hashes of what an event must have for the filter to
-/// take it, such as a tag, or a text at a place of its data. Two things with one hash cost a
-/// needless try of a filter, and nothing else.
+/// Numbers of filters, listed under *marks*: hashes of what an event must have to match the filter,
+/// such as a tag, or a text at a path of its data. A hash collision only adds a candidate.
 #[derive(Debug, Default)]
 pub(super) struct FiltersByKey {
     /// Filters without a mark: each of them is tried on every event. Ascending.
@@ -19,7 +18,7 @@ impl FiltersByKey {
         self.always.push(filter);
     }
 
-    /// Lists a filter under `marks`. Every event that the filter takes must have one of them.
+    /// Lists a filter under `marks`. Every event that it matches must have one of them.
     pub(super) fn add(&mut self, filter: usize, marks: impl IntoIterator<Item = u64>) {
         let marked = marks.into_iter().map(|mark| (mark, filter));
         self.marked.extend(marked);
@@ -43,9 +42,9 @@ impl FiltersByKey {
         &self.always
     }
 
-    /// The filters that may take an event with these marks, some of them more than once.
+    /// Returns the filters that may match an event with these marks, possibly with duplicates.
     pub(super) fn find(&self, mut marks: Vec<u64>) -> Vec<usize> {
-        // Data may have one value a thousand times.
+        // Data may repeat a value many times.
         marks.sort_unstable();
         marks.dedup();
 
@@ -62,7 +61,7 @@ impl FiltersByKey {
     }
 }
 
-/// The mark of a thing, which is the same in every process.
+/// Hashes a value to its mark, which is the same in every process.
 pub(super) fn mark(resource: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     resource.hash(&mut hasher);

@@ -8,8 +8,7 @@ use super::{cases, compile, event, event_with};
 use crate::event::Event;
 use crate::filter::{Budget, Filter, Index, PropertyPaths};
 
-/// Checks that the candidates are in order and miss no filter that takes the event; gives how many
-/// there are.
+/// Checks that the candidates are sorted, and include every matching filter. Returns their number.
 fn check(filters: &[Filter], event: &Event) -> usize {
     let places = PropertyPaths::of(filters);
     let values = places.read(event);
@@ -19,7 +18,7 @@ fn check(filters: &[Filter], event: &Event) -> usize {
     assert!(candidates.is_sorted_by(|one, next| one < next));
     for (number, filter) in filters.iter().enumerate() {
         let is_candidate = candidates.binary_search(&number).is_ok();
-        let takes = filter.takes_with(event, || &values, budget).unwrap();
+        let takes = filter.matches_with(event, || &values, budget).unwrap();
         assert!(is_candidate || !takes, "{filter:?} is missed for {event:?}");
     }
     candidates.len()

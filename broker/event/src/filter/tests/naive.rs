@@ -1,12 +1,12 @@
-//! Policies once more, as simply as they can be told: the data is flattened to names joined by
-//! dots, and every condition is tried on every value. What filters take is compared with this.
+//! A naive reference implementation of policies, with which the filters are compared. The data is
+//! flattened to dotted paths, and every condition is tried on every value.
 
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 
 use super::{compile, event};
 
-/// All values of data that are neither object nor array, with the names on the way to them.
+/// Collects the scalar values of the data, each with its path.
 fn flatten(data: &Value, name: &str, found: &mut Vec<(String, Value)>) {
     match data {
         Value::Array(items) => items.iter().for_each(|item| flatten(item, name, found)),

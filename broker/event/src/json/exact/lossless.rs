@@ -6,29 +6,29 @@
 
 use serde_json::Value;
 
-use super::{after_string, is_kept};
+use super::{after_string, survives_f64};
 use crate::json::document;
 
-/// How the JSON text of a literal begins.
+/// The prefix of a literal in JSON text.
 const LITERAL: &str = "\"\\u0000";
 
-/// A value that equals another one only if both texts mean the same. `None` if the text is nested
-/// too deeply.
+/// Parses JSON to a value that equals another one only if both texts mean the same. Returns `None`
+/// if the text is nested too deeply.
 #[must_use]
-pub fn value(json: &[u8]) -> Option<Value> {
-    parse(json, |number| !is_kept(number))
+pub fn parse(json: &[u8]) -> Option<Value> {
+    parse_with_literals(json, |number| !survives_f64(number))
 }
 
-/// A value from which [`text`] restores every number as it was written.
+/// Parses JSON to a value from which [`serialize`] restores every number as it was written.
 #[must_use]
-pub fn spelled_value(json: &[u8]) -> Option<Value> {
-    parse(json, |_| true)
+pub fn parse_verbatim(json: &[u8]) -> Option<Value> {
+    parse_with_literals(json, |_| true)
 }
 
-/// The JSON text of a value of this module. A token that common parsers reject, such as `1e400`,
-/// is written as a string.
+/// Serializes a value of this module. A token that common parsers reject, such as `1e400`, is
+/// written as a string.
 #[must_use]
-pub fn text(value: &Value) -> String {
+pub fn serialize(value: &Value) -> String {
     rewrite(&value.to_string(), |token| {
         let literal = token.starts_with(LITERAL).then_some(token)?;
         let literal: String = serde_json::from_str(literal).ok()?;
@@ -59,15 +59,15 @@ pub fn repeats_a_name(json: &str) -> bool {
 
     // Outside of strings, each colon stands for one member.
     let written_members = rewrite(json, |_| Some(String::new())).matches(':').count();
-    value(json.as_bytes()).is_none_or(|parsed| members(&parsed) != written_members)
+    parse(json.as_bytes()).is_none_or(|parsed| members(&parsed) != written_members)
 }
 
-fn parse(json: &[u8], is_literal_number: fn(&str) -> bool) -> Option<Value> {
+fn parse_with_literals(json: &[u8], is_literal_number: fn(&str) -> bool) -> Option<Value> {
     let json = rewrite(std::str::from_utf8(json).ok()?, |token| {
         let is_literal = if token.starts_with('"') {
-            let has_half_a_pair =
+            let has_lone_surrogate =
                 || token.contains("\\u") && serde_json::from_str::<String>(token).is_err();
-            token.starts_with(LITERAL) || has_half_a_pair()
+            token.starts_with(LITERAL) || has_lone_surrogate()
         } else {
             is_literal_number(token)
         };
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn values_are_equal_only_if_the_data_is() {
-        let parsed = |json: &str| value(json.as_bytes()).expect("JSON");
+        let parsed = |json: &str| parse(json.as_bytes()).expect("JSON");
         let spelled = r#"{"b": "\u00e9", "a": 10.10}"#;
         assert_eq!(parsed(spelled), parsed(r#"{"a":10.1,"b":"é"}"#));
         for (one, other) in [
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn numbers_are_restored_as_they_were_written() {
-        let restored = |json: &str| text(&spelled_value(json.as_bytes()).expect("JSON"));
+        let restored = |json: &str| serialize(&parse_verbatim(json.as_bytes()).expect("JSON"));
         let json = r#"[10.10,123456789012345678901,"\u0000 1",true]"#;
         assert_eq!(restored(json), json);
         assert_eq!(restored("[ 1e400 ]"), r#"["1e400"]"#);

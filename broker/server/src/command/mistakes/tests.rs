@@ -3,7 +3,7 @@
 use super::super::{definition, read, without_variables};
 use super::*;
 
-fn told(line: &str) -> String {
+fn error_text(line: &str) -> String {
     let words: Vec<_> = line.split_whitespace().map(OsString::from).collect();
     let command = without_variables(definition());
     read(command, &words).expect_err(line).to_string()
@@ -69,7 +69,7 @@ fn words_of_other_brokers_lead_to_ours() {
         ("millrace serve --data-dir d", "'--data'"),
         ("millrace publish t {\"a\": 1}", "single quotes"),
     ] {
-        let text = told(line);
+        let text = error_text(line);
         assert!(text.contains(tip), "{line}: {text}");
         assert_eq!(text.matches("tip:").count(), 1, "{line}: {text}");
     }
@@ -100,7 +100,7 @@ fn commands_of_other_brokers_lead_to_ours() {
         ("millrace init", "'millrace serve'"),
         ("millrace plugin init p", "'millrace plugin new'"),
     ] {
-        let text = told(line);
+        let text = error_text(line);
         assert!(text.contains(tip), "{line}: {text}");
         assert_eq!(text.matches("tip:").count(), 1, "{line}: {text}");
     }
@@ -108,8 +108,8 @@ fn commands_of_other_brokers_lead_to_ours() {
 
 #[test]
 fn clap_still_suggests_similar_spellings() {
-    assert!(told("millrace receive q --vissibility 5").contains("'--visibility'"));
-    assert!(told("millrace recieve q").contains("'receive'"));
+    assert!(error_text("millrace receive q --vissibility 5").contains("'--visibility'"));
+    assert!(error_text("millrace recieve q").contains("'receive'"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A cluster whose nodes have certificates, and whoever has none, or a wrong one.
+//! A cluster with mutual TLS rejects peers that have no certificate, or an invalid one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::guard;
 
-/// Longest that anything here may take: machines that build beside are slow.
+/// The timeout of each step. It is generous, because the machine may be busy.
 const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// What was logged.
@@ -47,7 +47,7 @@ impl Signer {
         Self { dir, authority }
     }
 
-    /// Files for a node, whose certificate is good until then.
+    /// Writes a node's files, with a certificate that is valid until `until`.
     fn sign(&self, node: u64, until: SystemTime) -> PeerFiles {
         let key = new_key().unwrap();
         let certificate = self.authority.certify(node, &[], &key, until).unwrap();
@@ -75,14 +75,14 @@ fn encrypted(node: u64, files: PeerFiles) -> Encryption {
     }
 }
 
-/// An address of this process alone.
+/// Returns an address that no other process uses.
 fn address(host: u64) -> String {
     let process = std::process::id();
     let (high, low) = (1 + process / 250 % 120, process % 250);
     format!("127.{high}.{low}.{host}:7600")
 }
 
-/// Starts a node at the address of `host`, which knows these others.
+/// Starts a node at the address of `host`, with `others` as its peers.
 async fn start(host: u64, node: u64, others: &[u64], encryption: Encryption) -> (TempDir, Cluster) {
     let dir = TempDir::new().unwrap();
     let mut options = ClusterOptions::new(dir.path(), node);
@@ -107,7 +107,7 @@ fn log() -> String {
     String::from_utf8_lossy(&LOG.lock().unwrap()).into_owned()
 }
 
-/// Starts a node that must not get in: it learns why, and so does the log of the other side.
+/// Starts a node that must be rejected, and checks that both sides report the reason.
 async fn stays_out(host: u64, node: u64, encryption: Encryption, learns: &str, logged: &str) {
     let (_dir, stranger) = start(host, node, &[1], encryption).await;
     let reasons = || stranger.status().reasons.join("; ");
@@ -178,7 +178,7 @@ async fn nodes_with_certificates_admit_no_other_peer_and_survive_their_leader() 
     wants_encryption_without_a_list(dir.path(), node).await;
 }
 
-/// A member knows by its data that others will connect.
+/// A member infers from its data directory that peers will connect.
 async fn wants_encryption_without_a_list(dir: &Path, node: u64) {
     let mut options = ClusterOptions::new(dir, node);
     options.peer_listen = "0.0.0.0:0".parse().unwrap();

@@ -174,7 +174,7 @@ pub(super) fn reached<'r>(
         if budget.spend(paths.read_steps(event)).is_err() {
             return true;
         }
-        gate.takes_with(event, || paths.read(event), &mut budget) != Ok(false)
+        gate.matches_with(event, || paths.read(event), &mut budget) != Ok(false)
     })
 }
 

@@ -292,7 +292,7 @@ fn to_result(tried: TrialOutcome, event: Event, case: Option<TrialCase>) -> Tria
     let (name, expect) = case.map_or((None, None), |case| (case.name, case.expect));
     let is_met = |expect: Box<RawValue>| {
         let actual = serde_json::to_vec(&tried.answer).unwrap_or_default();
-        let values = lossless::value(expect.get().as_bytes()).zip(lossless::value(&actual));
+        let values = lossless::parse(expect.get().as_bytes()).zip(lossless::parse(&actual));
         values.is_some_and(|(expected, actual)| fits(&expected, &actual)) && tried.alone.is_none()
     };
     let is_expected = expect.map(is_met);

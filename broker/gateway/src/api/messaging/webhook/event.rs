@@ -74,7 +74,7 @@ pub(super) fn read(
     let mut event = plain::wrap(media_type, data, call.service().context().clock().now())?;
 
     let data = match &event.data {
-        Data::Json(json) => lossless::spelled_value(json),
+        Data::Json(json) => lossless::parse_verbatim(json),
         _ => None,
     };
     let delivery = Delivery {
@@ -238,7 +238,7 @@ impl Delivery<'_> {
         let text = match self.data.pointer(place) {
             // `lossless` represents a number as a string that starts with a NUL.
             Some(literal @ Value::String(text)) if text.starts_with('\0') => {
-                lossless::text(literal)
+                lossless::serialize(literal)
             }
             Some(Value::String(text)) => text.clone(),
             _ if place.starts_with('/') => return None,

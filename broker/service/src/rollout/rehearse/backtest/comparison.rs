@@ -163,8 +163,8 @@ fn documents(sent: &[Sent<'_>], parse: fn(&[u8]) -> Option<Value>) -> Value {
 
 /// Returns the JSON Patch operations that turn the old outputs into the new ones, as many as fit.
 fn changes(from: &[Sent<'_>], to: &[Sent<'_>]) -> Vec<Box<RawValue>> {
-    let [before, after] = [from, to].map(|sent| documents(sent, lossless::value));
-    let spelled = documents(to, lossless::spelled_value);
+    let [before, after] = [from, to].map(|sent| documents(sent, lossless::parse));
+    let spelled = documents(to, lossless::parse_verbatim);
 
     let operations = json_patch::diff(&before, &after).0.into_iter();
     let operations = operations.filter_map(|operation| {
@@ -173,7 +173,7 @@ fn changes(from: &[Sent<'_>], to: &[Sent<'_>]) -> Vec<Box<RawValue>> {
         if let (Some(value), Some(as_written)) = (operation.get_mut("value"), as_written) {
             value.clone_from(as_written);
         }
-        RawValue::from_string(lossless::text(&operation)).ok()
+        RawValue::from_string(lossless::serialize(&operation)).ok()
     });
 
     let mut bytes = 0;

@@ -115,7 +115,7 @@ fn pairs<'s, 'p>(from: &'s [Sent<'p>], to: &'s [Sent<'p>]) -> Vec<(&'s Sent<'p>,
 /// Returns the JSON Patch operations that turn one stored event into another, each with its
 /// generalized path.
 fn between(old: &[u8], new: &[u8]) -> Vec<(&'static str, String)> {
-    let [before, after] = [old, new].map(|text| lossless::value(text).unwrap_or_default());
+    let [before, after] = [old, new].map(|text| lossless::parse(text).unwrap_or_default());
     let operations = json_patch::diff(&before, &after).0.into_iter();
     let named = operations.map(|operation| {
         let op = match operation {

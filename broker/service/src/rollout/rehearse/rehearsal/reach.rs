@@ -86,7 +86,7 @@ impl Reach {
             let filter = self.filters[*index].as_ref();
             filter.is_none_or(|filter| {
                 filter
-                    .takes_with(event, values, &mut budget)
+                    .matches_with(event, values, &mut budget)
                     .unwrap_or(true)
             })
         })
