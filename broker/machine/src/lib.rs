@@ -17,7 +17,7 @@
 //! - A *payload* is an event's bytes in the log. Each row that refers to it holds one reference.
 //! - An *update* is a catalog change that a data group must *adopt*.
 //! - A *dead row* belongs to a purged or deleted resource, until a tick *sweeps* it.
-//! - A *touched* value may have changed in this batch, and is written at its end.
+//! - A *touched* value was opened with `edit` in this batch, and is written at its end.
 //! - A *space* is the key range of one plugin state.
 //! - A moving queue is *frozen* in its source group. In its target it is first *awaited*, and then
 //!   *incoming* until all of its rows have arrived.

@@ -191,10 +191,10 @@ impl Machine<dyn Tables> {
             let payload_bytes = payloads.iter().map(|payload| u64::from(payload.len));
             let log_bytes = || mean_command_bytes + payload_bytes.sum::<u64>();
             match &item.command {
-                Command::TakeTopic(part) if part.next == TopicStage::Finish => {
+                Command::TopicMovePart(part) if part.next == TopicStage::Finish => {
                     copied.push((part.revision, u64::MAX));
                 }
-                Command::TakeTopic(part) => copied.push((part.revision, log_bytes())),
+                Command::TopicMovePart(part) => copied.push((part.revision, log_bytes())),
                 Command::TakeOver(part) => copied.push((part.revision, log_bytes())),
                 _ => {}
             }

@@ -217,7 +217,7 @@ impl Topics {
         decisions: Decisions,
         format: FormatVersion,
     ) -> u64 {
-        let topic = self.topics.touch(id);
+        let topic = self.topics.edit(id);
         if topic.accept(at, payload.len) {
             let rows = self.pending.entry(id).or_default();
             if rows.last().is_none_or(EventRow::is_full) {
@@ -236,7 +236,7 @@ impl Topics {
 
     pub(crate) fn note_publish(&mut self, id: TopicId, events: u64, bytes: u64, is_batch: bool) {
         if events > 0 {
-            let topic = self.topics.touch(id);
+            let topic = self.topics.edit(id);
             topic.totals.publish(events, bytes, is_batch);
         }
     }
@@ -330,7 +330,7 @@ impl Topics {
 
     /// Sets a topic's retention. If that turns it off, returns the sequences to sweep.
     pub(crate) fn set_retention(&mut self, id: TopicId, retention: Retention) -> Range<u64> {
-        let topic = self.topics.touch(id);
+        let topic = self.topics.edit(id);
         topic.retention = retention;
         if retention.bytes > 0 {
             return 0..0;

@@ -254,7 +254,7 @@ pub const EVENT_DELIVERIES_MAX: usize = 20_000;
 pub const EVENT_DECISIONS_MAX: usize = 20 * TOPIC_SUBSCRIPTIONS_MAX;
 
 /// Most stored bytes of the outputs that plugins produce from one event.
-pub const EVENT_FORMS_BYTES_MAX: usize = 8 * 1024 * 1024;
+pub const EVENT_EDITS_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Most bytes that the plans of one request hold in memory: deliveries, parks, plugin outputs and
 /// data for `explain`. Together with the published events it stays below the largest log entry.
@@ -510,8 +510,8 @@ const _: () = assert!(COMPONENT_BYTES_MAX < ANSWER_BYTES_IN_FLIGHT_MAX);
 const _: () = assert!(COMPONENT_CHUNK_BYTES <= COMPONENT_PART_BYTES);
 const _: () = assert!(COMPONENT_PART_BYTES <= REQUEST_BYTES_MAX);
 const _: () = assert!(PAGE_ITEMS_DEFAULT <= PAGE_ITEMS_MAX);
-const _: () = assert!(STORED_EVENT_BYTES_MAX <= EVENT_FORMS_BYTES_MAX);
-const _: () = assert!(EVENT_FORMS_BYTES_MAX < REQUEST_PLANS_BYTES_MAX);
+const _: () = assert!(STORED_EVENT_BYTES_MAX <= EVENT_EDITS_BYTES_MAX);
+const _: () = assert!(EVENT_EDITS_BYTES_MAX < REQUEST_PLANS_BYTES_MAX);
 const _: () = assert!(TOPIC_SUBSCRIPTIONS_MAX <= EVENT_DELIVERIES_MAX);
 const _: () = assert!(BATCH_BYTES_MAX < PROPOSALS_WAITING_BYTES_MAX);
 const _: () = assert!(REDRIVE_MESSAGES_MAX as u64 <= REDRIVE_EXAMINED_MAX);

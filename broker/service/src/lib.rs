@@ -105,7 +105,7 @@ pub use observe::alarms::{
     AlarmState, AlarmStates, AlarmStatesQuery, AlarmTrial, AlarmView, Episode,
 };
 pub use observe::explanation::{DeliveryState, DeliveryStatus, Explanation, SubscriptionDecision};
-pub use observe::history::{CurrentStats, History, HistoryRequest, LedStats, Line};
+pub use observe::history::{CurrentStats, History, HistoryRequest, LedStats, SeriesValues};
 pub use observe::live_streams::LiveStreamPermit;
 pub use observe::plugin_log::LogRequest;
 pub use observe::push_attempts::MergedPushHistory;

@@ -121,8 +121,9 @@ impl<'a> Observe<'a> {
         ServiceHandle::new(self.context, &self.state.jobs)
     }
 
-    /// This part as `principal` sees it: an operator sees all accounts at once.
-    fn overseen_by(self, principal: Principal) -> OwnedPart<ObserveState> {
+    /// Returns this part in the scope that `principal` sees: all accounts for an operator in the
+    /// default account, and otherwise the request's account.
+    fn scoped_for(self, principal: Principal) -> OwnedPart<ObserveState> {
         if principal.who.is_user() || !self.context.account().is_default() {
             return self.owned();
         }

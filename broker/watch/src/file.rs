@@ -133,7 +133,7 @@ fn stat_counts() -> impl Iterator<Item = (Object, u64)> {
         .into_iter()
         .filter(|object| !matches!(object, Object::Link | Object::User));
     objects.map(|object| {
-        let count = with_stats!(object, F => <F as Stats>::COUNT as u64);
+        let count = with_stats!(object, S => <S as Stats>::COUNT as u64);
         (object, count)
     })
 }

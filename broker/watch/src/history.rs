@@ -95,7 +95,7 @@ impl History {
 
     /// Samples a block of queues that has not changed since the sample at `previous_at`.
     pub(crate) fn repeat(&mut self, previous_at: u64, at: u64, block: Block, sums: Sums) {
-        self.sum = self.sum.with(sums);
+        self.sum = self.sum.combine(sums);
         for (_, series) in self.by_resource.range_mut(block.queues()) {
             if series.seen_at == previous_at {
                 series.repeat(at);
@@ -165,7 +165,7 @@ impl History {
             }
         }
 
-        let totals = self.sum.with(self.absent);
+        let totals = self.sum.combine(self.absent);
         self.record(at, StatsKey::Queues, &to_values(&totals.queues));
         self.record(at, StatsKey::Topics, &to_values(&totals.topics));
 

@@ -33,23 +33,23 @@ impl Sums {
     }
 
     /// Returns the sum of both.
-    pub(crate) fn with(self, other: Self) -> Self {
+    pub(crate) fn combine(self, other: Self) -> Self {
         Self {
-            queues: self.queues.with(other.queues),
-            topics: self.topics.with(other.topics),
+            queues: self.queues.combine(other.queues),
+            topics: self.topics.combine(other.topics),
         }
     }
 }
 
-fn add<F: Stats>(sum: &mut F, stats: &[u64], select: fn(F) -> F) {
-    if let Some(stats) = F::read(stats) {
-        *sum = sum.with(select(stats));
+fn add<S: Stats>(sum: &mut S, stats: &[u64], select: fn(S) -> S) {
+    if let Some(stats) = S::read(stats) {
+        *sum = sum.combine(select(stats));
     }
 }
 
 /// Flattens typed stats into a list of numbers.
-pub(crate) fn to_values<F: Stats>(stats: &F) -> Vec<u64> {
-    let mut values = vec![0; F::COUNT];
+pub(crate) fn to_values<S: Stats>(stats: &S) -> Vec<u64> {
+    let mut values = vec![0; S::COUNT];
     stats.write(&mut values);
     values
 }

@@ -218,7 +218,7 @@ impl Watcher {
         let mut blocks = cache.take().map(|cached| cached.blocks).unwrap_or_default();
         let skipped_blocks = self.scan(&mut blocks, |key, stats| sums.add(key, stats));
         for (_, block_sums) in skipped_blocks {
-            sums = sums.with(block_sums);
+            sums = sums.combine(block_sums);
         }
         *cache = Some(CachedSums {
             computed_at: Instant::now(),
@@ -377,7 +377,7 @@ mod tests {
         }
         let all = watcher.now(StatsKey::Topics);
         let all = all.and_then(|stats| TopicStats::read(&stats));
-        assert_eq!(all, Some(whole.with(from_nodes)));
+        assert_eq!(all, Some(whole.combine(from_nodes)));
     }
 
     #[test]

@@ -45,7 +45,9 @@ impl Node {
         // How many bytes of a full disk's remaining capacity this kind of command may use.
         let allowance: fn(&Remainder) -> u64 = match &proposal.command {
             Command::TakeOver(command) if matches!(command.part, MoveChunk::Ask(_)) => |_| 0,
-            Command::TakeTopic(command) if matches!(command.stage, TopicStage::Ask(_)) => |_| 0,
+            Command::TopicMovePart(command) if matches!(command.stage, TopicStage::Prepare(_)) => {
+                |_| 0
+            }
             _ if proposal.payloads.is_empty() => return false,
             #[cfg(simulation)]
             _ if millrace_store::simulation::STALLS_MOVES
@@ -53,7 +55,7 @@ impl Node {
             {
                 return true;
             }
-            Command::TakeOver(_) | Command::TakeTopic(_) => |remainder| remainder.moves,
+            Command::TakeOver(_) | Command::TopicMovePart(_) => |remainder| remainder.moves,
             Command::Deliver(_) => |remainder| remainder.deliveries,
             _ => |_| 0,
         };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use millrace_model::catalog::{Moving, TopicRoute};
-use millrace_model::log::command::{CatalogCommand, TakeTopic, TopicStage};
+use millrace_model::log::command::{CatalogCommand, TopicMovePart, TopicStage};
 use millrace_model::{
     Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Revision, Unavailable,
 };
@@ -94,16 +94,16 @@ impl Mover {
         let footprint = Query::TopicFootprint(route.topic.id, subscriptions.clone());
         reservation::make(&self.node, &self.home, revision, moving.to, [footprint]).await?;
 
-        let stage = TopicStage::Ask(subscriptions);
-        let ask = TakeTopic {
+        let stage = TopicStage::Prepare(subscriptions);
+        let part = TopicMovePart {
             topic: route.topic.id,
             revision,
-            needs: revision,
+            min_revision: revision,
             stage,
             next: TopicStage::Begin,
             rows: Vec::new(),
         };
-        self.send(moving, ask, Vec::new()).await?;
+        self.send(moving, part, Vec::new()).await?;
         self.advance(moving, CatalogCommand::Leave { revision })
             .await
     }
@@ -165,19 +165,19 @@ impl Mover {
     async fn send(
         &self,
         moving: Moving,
-        part: TakeTopic,
+        part: TopicMovePart,
         places: Vec<PayloadRef>,
     ) -> Result<TopicStage, Unavailable> {
         let target = self.node.route(moving.to)?;
         let stage = part.stage.clone();
         let stored = self.home.payloads().clone();
-        target.stands_at(part.needs, ADOPT_MAX).await;
+        target.stands_at(part.min_revision, ADOPT_MAX).await;
 
         let payloads = platform::blocking(move || stored.read(&places))
             .await
             .map_err(|panic| Fault::new("read payloads", panic))??;
         let proposal = Proposal {
-            command: Command::TakeTopic(part),
+            command: Command::TopicMovePart(part),
             payloads,
         };
 

@@ -63,7 +63,7 @@ impl PolicyEditor<'_> {
     pub(crate) async fn parse(&self, text: &str) -> Result<ResourcePolicyConfig, Fault> {
         self.call
             .auth()
-            .may_put_policy(self.call.principal, &self.owner)
+            .authorize_put_policy(self.call.principal, &self.owner)
             .await?;
         if text.trim().is_empty() {
             return Ok(ResourcePolicyConfig::default());

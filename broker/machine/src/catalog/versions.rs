@@ -38,7 +38,7 @@ impl SelectedVersions {
         if let Some(deployment) = history.last_mut()
             && deployment.version.is_none()
         {
-            self.versions.describe(deployment, self.previous);
+            self.versions.record_in(deployment, self.previous);
         }
         self.versions.trim(history);
 
@@ -58,7 +58,7 @@ impl CatalogEdit<'_> {
         &self,
         before: Option<&Subscription>,
         config: &SubscriptionConfig,
-        cause: &DeploymentDetails,
+        details: &DeploymentDetails,
     ) -> Result<SelectedVersions, Refusal> {
         let catalog = &**self.catalog;
         if !catalog.has(Feature::Versions) {
@@ -72,8 +72,8 @@ impl CatalogEdit<'_> {
         let has_timers = |plugin: &_| catalog.has_timers(plugin);
         versions.select(config.routing(), config.canary.as_ref(), &has_timers);
 
-        let replaces_state = cause.old_state != OldState::Keep && config.canary.is_none();
-        if cause.adopts_timers || replaces_state {
+        let replaces_state = details.old_state != OldState::Keep && config.canary.is_none();
+        if details.adopts_timers || replaces_state {
             versions.adopt_timers();
         }
 
@@ -146,6 +146,8 @@ impl CatalogEdit<'_> {
             for before in subscriptions.filter(|subscription| !subscription.deployments.is_empty())
             {
                 let mut subscription = catalog.with_versions(before);
+                // The flag came with this feature. A node without it does not set the flag, and
+                // all replicas must store the same row.
                 if catalog.has(Feature::Health) {
                     subscription.versions.note_mixed_input();
                 }

@@ -127,7 +127,7 @@ impl Machine<dyn Tables> {
         cursor.step += 1;
         cursor.needs = self.topics.row_start(&self.tables, topic, next)?;
         self.topics.pin(topic, id, Some(cursor.needs));
-        *self.cursors.touch(id) = cursor;
+        *self.cursors.edit(id) = cursor;
         Ok(())
     }
 

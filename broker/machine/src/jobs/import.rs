@@ -135,7 +135,7 @@ impl Machine<dyn Tables> {
 
         let at = self.state.time;
         let sync = self.state.sync;
-        let queue = self.queues.touch(id).expect("the queue is local");
+        let queue = self.queues.edit(id).expect("the queue is local");
         let is_repair = self.format.has(Feature::SafeRepairs);
         let capacity = if is_repair {
             queue.vacancy()

@@ -144,7 +144,7 @@ impl Machine<dyn Tables> {
         let numbers = [&confirm.progress.values()[..], tally].concat();
         self.write_link_record(scope, key, &numbers)?;
 
-        let buffer = self.queues.touch(confirm.queue);
+        let buffer = self.queues.edit(confirm.queue);
         let buffer = buffer.expect("the queue is local");
         let deleted = buffer.delete_upto(&mut self.tables, confirm.upto)?;
         Ok(Outcome::Purged(deleted))

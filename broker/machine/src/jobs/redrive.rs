@@ -25,7 +25,7 @@ pub(crate) struct StepCounts {
 
 /// Returns the queue that a checked redrive takes entries from, and marks it as changed.
 fn dead_letter_queue<'q>(queues: &'q mut Queues, redrive: &Redrive) -> &'q mut Queue {
-    queues.touch(redrive.queue).expect("the queue is local")
+    queues.edit(redrive.queue).expect("the queue is local")
 }
 
 impl Machine<dyn Tables> {

@@ -159,7 +159,7 @@ impl Machine<dyn Tables> {
             state: JobState::Running,
         };
 
-        let redrives = self.redrives.touch(id);
+        let redrives = self.redrives.edit(id);
         redrives.cursor = cursor;
         Outcome::RedriveTask(redrives.begin(task).clone())
     }
@@ -170,7 +170,7 @@ impl Machine<dyn Tables> {
             return self.refuse_queue(stop.queue);
         }
 
-        let redrives = self.redrives.touch_known(stop.queue);
+        let redrives = self.redrives.edit_existing(stop.queue);
         let Some(task) = redrives.and_then(|redrives| redrives.task_mut(stop.id)) else {
             return Outcome::Refused(Refusal::RedriveNotFound(stop.id));
         };
@@ -212,7 +212,7 @@ impl Machine<dyn Tables> {
         let cursor = redrives.cursor.clone();
         let mut cursor = cursor.unwrap_or_else(|| RedriveCursor::new(queue.tail()));
         if queue.in_transit_count() > 0 {
-            let redrives = self.redrives.touch(id);
+            let redrives = self.redrives.edit(id);
             redrives.record_step(at, 0, None, ARRIVAL_PAUSE_MS);
             return Ok(1);
         }
@@ -243,7 +243,7 @@ impl Machine<dyn Tables> {
             Some(JobState::Done)
         };
 
-        let redrives = self.redrives.touch(id);
+        let redrives = self.redrives.edit(id);
         redrives.cursor = end.is_none().then_some(cursor);
         redrives.record_step(at, counts.moved, end, pause_ms);
         Ok(usize::try_from(counts.examined).unwrap_or(budget).max(1))
@@ -275,7 +275,7 @@ impl Machine<dyn Tables> {
             _ if has_ready => Some(JobState::Failed),
             _ => Some(JobState::Done),
         };
-        let redrives = self.redrives.touch(id);
+        let redrives = self.redrives.edit(id);
         redrives.record_step(self.state.time, moved, end, pause_ms);
         Ok(usize::try_from(moved).unwrap_or(budget).max(1))
     }

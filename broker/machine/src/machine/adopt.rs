@@ -146,7 +146,7 @@ impl Machine<dyn Tables> {
 
         self.tables.put(&key, settings.encode());
         let rules = Rules::new(settings, self.conditions());
-        match self.queues.touch(id) {
+        match self.queues.edit(id) {
             Some(queue) => {
                 let has_new_limit = queue.rules().key_leased_max != rules.key_leased_max;
                 queue.configure(rules);

@@ -65,7 +65,7 @@ impl Machine<dyn Tables> {
             Command::Deliver(deliver) => return self.apply_deliveries(deliver, payloads),
             Command::Delivered(delivered) => return self.drop_delivered(&delivered),
             Command::TakeOver(take_over) => return self.take_over(take_over, payloads),
-            Command::TakeTopic(part) => return self.apply_topic_move(part, payloads),
+            Command::TopicMovePart(part) => return self.apply_topic_move(part, payloads),
             Command::GiveWay { bytes } => return self.free_disk_space(None, bytes),
             Command::TopicGivesWay { topic, bytes } => {
                 return self.free_disk_space(Some(topic), bytes);

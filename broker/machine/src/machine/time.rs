@@ -30,7 +30,7 @@ impl Machine<dyn Tables> {
         // Republish the statistics of non-empty queues, whose message age depends on the offset.
         let waiting = self.queues.iter().filter(|(_, queue)| queue.ready() > 0);
         for id in Vec::from_iter(waiting.map(|(id, _)| id)) {
-            self.queues.touch(id);
+            self.queues.edit(id);
         }
         Outcome::TimeSynced(self.state.sync.offset_ms)
     }

@@ -7,7 +7,7 @@ use crate::Machine;
 
 impl Machine<dyn Tables> {
     pub(crate) fn close(&mut self, close: Close) -> Outcome {
-        let Some(queue) = self.queues.touch(close.queue) else {
+        let Some(queue) = self.queues.edit(close.queue) else {
             return self.refuse_queue(close.queue);
         };
         if queue.is_closed() {

@@ -10,7 +10,7 @@ use crate::queue::Wanted;
 impl Machine<dyn Tables> {
     /// Leases ready entries. Those that turn out to have expired may become dead letters.
     pub(crate) fn receive(&mut self, receive: &Receive, wanted: Wanted) -> Result<Outcome, Fault> {
-        let Some(queue) = self.queues.touch(receive.queue) else {
+        let Some(queue) = self.queues.edit(receive.queue) else {
             return Ok(self.refuse_queue(receive.queue));
         };
         if queue.is_closed_to_receives() {
@@ -31,7 +31,7 @@ impl Machine<dyn Tables> {
 
     /// Settles leases, and moves the resulting dead letters.
     pub(crate) fn settle(&mut self, settle: &Settle) -> Result<Outcome, Fault> {
-        let Some(queue) = self.queues.touch(settle.queue) else {
+        let Some(queue) = self.queues.edit(settle.queue) else {
             return Ok(self.refuse_queue(settle.queue));
         };
 
@@ -53,7 +53,7 @@ impl Machine<dyn Tables> {
 
     /// Restores acked entries.
     pub(crate) fn rewind(&mut self, rewind: &Rewind) -> Result<Outcome, Fault> {
-        let Some(queue) = self.queues.touch(rewind.queue) else {
+        let Some(queue) = self.queues.edit(rewind.queue) else {
             return Ok(self.refuse_queue(rewind.queue));
         };
         if queue.awaits_acked() {
@@ -65,7 +65,7 @@ impl Machine<dyn Tables> {
 
     /// Ends the delays of retries. Refuses while some of them may be in transit.
     pub(crate) fn retry_now(&mut self, retry: RetryNow) -> Result<Outcome, Fault> {
-        let Some(queue) = self.queues.touch(retry.queue) else {
+        let Some(queue) = self.queues.edit(retry.queue) else {
             return Ok(self.refuse_queue(retry.queue));
         };
         if queue.incoming().is_some() {
@@ -81,7 +81,7 @@ impl Machine<dyn Tables> {
         if let Some(sequence) = purge.sequence {
             return self.delete_entry(id, sequence, Exit::Deleted);
         }
-        let Some(queue) = self.queues.touch(id) else {
+        let Some(queue) = self.queues.edit(id) else {
             return Ok(self.refuse_queue(id));
         };
 
@@ -111,7 +111,7 @@ impl Machine<dyn Tables> {
         sequence: u64,
         exit: Exit,
     ) -> Result<Outcome, Fault> {
-        let Some(queue) = self.queues.touch(id) else {
+        let Some(queue) = self.queues.edit(id) else {
             return Ok(self.refuse_queue(id));
         };
         Ok(

@@ -105,7 +105,7 @@ impl Machine<dyn Tables> {
     /// Passes a delivery through a full queue to its dead-letter queue. Returns the sequence that it
     /// had in the full queue, by which its topic's record finds the dead letter.
     pub(super) fn overflow(&mut self, id: QueueId, arrival: Arrival) -> Result<u64, Fault> {
-        let queue = self.queues.touch(id).expect("the queue is local");
+        let queue = self.queues.edit(id).expect("the queue is local");
         let dead = queue.pass_through(&mut self.tables, self.state.time, arrival)?;
         let sequence = dead.letter.sequence;
         self.move_dead_letters(vec![dead])?;
@@ -159,7 +159,7 @@ impl Machine<dyn Tables> {
         };
 
         // Read the dead letter. Once it has been received, the ack leaves it alone.
-        let Some(dead_letter_queue) = self.queues.touch(rule.queue) else {
+        let Some(dead_letter_queue) = self.queues.edit(rule.queue) else {
             return Ok(Ok(()));
         };
         let entry = match dead_letter_queue.find(&self.tables, sequence)? {

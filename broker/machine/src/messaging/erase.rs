@@ -117,7 +117,7 @@ impl Machine<dyn Tables> {
             return Ok(Outcome::Refused(refusal));
         }
 
-        let queue = self.queues.touch(id).expect("the queue is here");
+        let queue = self.queues.edit(id).expect("the queue is here");
         let mut count = 0;
         for &(sequence, payload) in &erase.messages {
             let was_there = if erase.holder == MessageHolder::Queue(id) {

@@ -69,7 +69,7 @@ impl Machine<dyn Tables> {
         if deliver.revision > self.state.revision {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         }
-        let last = self.inboxes.touch(deliver.source).last;
+        let last = self.inboxes.edit(deliver.source).last;
         if deliver.first > last + 1 {
             return Ok(Outcome::Carried(last));
         }
@@ -83,19 +83,19 @@ impl Machine<dyn Tables> {
         for (sequence, mut carried) in (deliver.first..).zip(deliver.items) {
             carried.accepted_at = carried.accepted_at.plus_ms(shift_ms);
             let payload = payload_at(payloads, carried.payload)?;
-            if sequence <= self.inboxes.touch(deliver.source).last {
+            if sequence <= self.inboxes.edit(deliver.source).last {
                 continue;
             }
             if self.must_wait(deliver.source, &carried.to) {
                 break;
             }
             let is_stored = self.apply_delivery(carried, payload)?;
-            let inbox = self.inboxes.touch(deliver.source);
+            let inbox = self.inboxes.edit(deliver.source);
             assert_eq!(sequence, inbox.last + 1, "deliveries apply in order");
             inbox.last = sequence;
             inbox.dropped += u64::from(!is_stored);
         }
-        let last = self.inboxes.touch(deliver.source).last;
+        let last = self.inboxes.edit(deliver.source).last;
         Ok(Outcome::Carried(last))
     }
 
@@ -218,7 +218,7 @@ impl Machine<dyn Tables> {
 
     /// Appends or forwards a delivery. Returns `false` if its queue was deleted.
     fn apply_entry(&mut self, queue: QueueId, arrival: Arrival) -> Result<bool, Fault> {
-        if self.queues.touch(queue).is_some() {
+        if self.queues.edit(queue).is_some() {
             self.enqueue(queue, arrival)?;
         } else if let Some(group) = self.forwarding_target(queue) {
             self.forward(group, queue, arrival);
@@ -235,7 +235,7 @@ impl Machine<dyn Tables> {
         replaces: u64,
         arrival: Arrival,
     ) -> Result<bool, Fault> {
-        if let Some(queue) = self.queues.touch(id) {
+        if let Some(queue) = self.queues.edit(id) {
             if queue.replace(&mut self.tables, self.state.time, replaces, &arrival)? {
                 return Ok(true);
             }
@@ -260,7 +260,7 @@ impl Machine<dyn Tables> {
         order: Box<RestoreOrder>,
         payload: PayloadRef,
     ) -> Result<(), Fault> {
-        if let Some(queue) = self.queues.touch(order.queue) {
+        if let Some(queue) = self.queues.edit(order.queue) {
             queue.restore_order(&mut self.tables, self.state.time, &order)?;
         } else if let Some(group) = self.forwarding_target(order.queue) {
             self.tables.retain(payload, 1);

@@ -99,7 +99,7 @@ impl Outboxes {
 
     /// Appends a row. The caller must retain its payload.
     pub(crate) fn push(&mut self, tables: &mut dyn Tables, to: GroupId, outgoing: &OutboxRow) {
-        let outbox = self.touch(to);
+        let outbox = self.edit(to);
         let key = keys::sequenced(keys::OUTGOING, to.0, outbox.next);
         tables.insert(&key, row::encode(outgoing));
         outbox.next += 1;
@@ -113,7 +113,7 @@ impl Outboxes {
         to: GroupId,
         upto: u64,
     ) -> Result<(), Fault> {
-        let Some(outbox) = self.touch_known(to) else {
+        let Some(outbox) = self.edit_existing(to) else {
             return Ok(());
         };
         let end = upto.saturating_add(1).min(outbox.next);

@@ -119,7 +119,7 @@ impl ParkedLists {
         subscription: SubscriptionId,
         parked: &ParkedRow,
     ) -> u64 {
-        let list = self.touch(subscription);
+        let list = self.edit(subscription);
         let sequence = list.tail;
         let key = keys::parked(subscription, sequence);
         tables.insert(&key, row::encode(parked));
@@ -132,7 +132,7 @@ impl ParkedLists {
     /// `value` is the encoded row of that list.
     pub(crate) fn continue_list(&mut self, id: SubscriptionId, value: &[u8]) -> Result<(), Fault> {
         let ParkedList { tail, .. } = row::decode(ParkedList::NAME, value)?;
-        *self.touch(id) = ParkedList {
+        *self.edit(id) = ParkedList {
             head: tail,
             tail,
             count: 0,
@@ -150,7 +150,7 @@ impl ParkedLists {
     ) {
         tables.insert(&keys::parked(id, sequence), row::encode(parked));
         tables.retain(parked.payload, 1);
-        let list = self.touch(id);
+        let list = self.edit(id);
         list.head = list.head.min(sequence);
         list.count += 1;
     }
@@ -163,7 +163,7 @@ impl ParkedLists {
         sequence: u64,
     ) {
         tables.remove(&keys::parked(subscription, sequence));
-        let list = self.touch_known(subscription);
+        let list = self.edit_existing(subscription);
         let list = list.expect("an event is taken out of the list that holds it");
         assert!(list.count > 0, "a list counts its events");
         list.count -= 1;
@@ -171,7 +171,7 @@ impl ParkedLists {
 
     /// Empties a list, and returns the sequences to sweep.
     pub(crate) fn clear(&mut self, subscription: SubscriptionId) -> Range<u64> {
-        let Some(list) = self.touch_known(subscription) else {
+        let Some(list) = self.edit_existing(subscription) else {
             return 0..0;
         };
         let sequences = list.head..list.tail;
@@ -196,7 +196,7 @@ impl ParkedLists {
         tables: &dyn Tables,
         subscription: SubscriptionId,
     ) -> Result<(), Fault> {
-        let Some(list) = self.touch_known(subscription) else {
+        let Some(list) = self.edit_existing(subscription) else {
             return Ok(());
         };
         let from = keys::parked(subscription, list.head);

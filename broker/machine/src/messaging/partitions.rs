@@ -21,7 +21,7 @@ impl Machine<dyn Tables> {
             return self.overflow(id, arrival);
         }
 
-        let queue = self.queues.touch(id).expect("the queue is local");
+        let queue = self.queues.edit(id).expect("the queue is local");
         let owner_index = match arrival.marks.lane {
             Some(fifo_key) if queue.rules().is_fifo() => {
                 queue.redirect_partition(&self.tables, fifo_key.0)?

@@ -412,7 +412,7 @@ impl Machine<dyn Tables> {
         }
 
         if accepted.iter().any(is_new)
-            && let Some(queue) = self.queues.touch(send.queue)
+            && let Some(queue) = self.queues.edit(send.queue)
         {
             queue.count_send(is_batch);
         }
@@ -427,7 +427,7 @@ impl Machine<dyn Tables> {
         options: &EventOptions,
         mode: BatchMode<'_>,
     ) -> Result<EventResult, Fault> {
-        let queue = self.queues.touch(id);
+        let queue = self.queues.edit(id);
         let queue = queue.expect("a send to an unknown queue was refused");
 
         let deduplication_key = options.once.map(|once| once.key);

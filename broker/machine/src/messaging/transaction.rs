@@ -123,7 +123,7 @@ impl Machine<dyn Tables> {
         id: QueueId,
         sequence: u64,
     ) -> Result<Result<(), Refusal>, Fault> {
-        let queue = self.queues.touch(id).expect("the queue is local");
+        let queue = self.queues.edit(id).expect("the queue is local");
         let not_found = Err(Refusal::TransactionNotFound(sequence));
         // The caller needs only the right to send, so this must not delete ordinary messages.
         if self.format.has(Feature::CheckedTransactions) && queue.rules().transactions.is_none() {

@@ -88,12 +88,12 @@ impl Machine<dyn Tables> {
             cursor.state = std::mem::take(&mut import.values);
             self.drop_timers(id);
             if import.timers.state_id > 0 {
-                self.timers.touch(id).size = std::mem::take(&mut import.timers);
+                self.timers.edit(id).size = std::mem::take(&mut import.timers);
             }
             self.set_cursor(id, cursor)?;
         }
 
-        *self.state_imports.touch(id) = StateImport {
+        *self.state_imports.edit(id) = StateImport {
             id: part.id,
             parts: part.part.saturating_add(1),
             is_done: part.last,

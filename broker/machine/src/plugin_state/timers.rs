@@ -57,7 +57,7 @@ impl Machine<dyn Tables> {
         if writes.is_empty() {
             return Ok(());
         }
-        let size = &mut self.timers.touch(id).size;
+        let size = &mut self.timers.edit(id).size;
         if size.state_id == 0 {
             self.state.last_space += 1;
             size.state_id = self.state.last_space;
@@ -92,7 +92,7 @@ impl Machine<dyn Tables> {
         let key = timer.key.clone();
         self.write_timers(id, &[Write { key, value: None }])?;
         self.write_timers(id, event.timer_writes())?;
-        let set = self.timers.touch(id);
+        let set = self.timers.edit(id);
         set.fired_at = set.fired_at.max(timer.due);
         self.write_state(state, &event.writes, timer.due)?;
         Ok(Ok(()))
@@ -106,7 +106,7 @@ impl Machine<dyn Tables> {
             state_id: self.state.last_space,
             ..Size::default()
         };
-        *self.timers.touch(id) = TimerSet { size, ..set };
+        *self.timers.edit(id) = TimerSet { size, ..set };
         let latest_allowed = self.state.time.plus_ms(CLOCK_SKEW_MS_MAX);
         self.state.time = self.state.time.max(set.fired_at.min(latest_allowed));
     }

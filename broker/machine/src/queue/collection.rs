@@ -109,7 +109,7 @@ impl Queues {
     }
 
     /// Returns a queue for a change, and marks it to be written at the end of the batch.
-    pub(crate) fn touch(&mut self, id: QueueId) -> Option<&mut Queue> {
+    pub(crate) fn edit(&mut self, id: QueueId) -> Option<&mut Queue> {
         if !self.queues.contains_key(&id) {
             let rules = self.unused.remove(&id)?;
             self.queues.insert(id, Box::new(Queue::new(id, *rules)));
@@ -125,11 +125,11 @@ impl Queues {
     pub(crate) fn insert(&mut self, id: QueueId, queue: Queue) {
         assert!(self.get(id).is_none(), "ids of queues are not used twice");
         self.queues.insert(id, Box::new(queue));
-        self.touch(id);
+        self.edit(id);
     }
 
     pub(crate) fn remove(&mut self, id: QueueId) -> Option<Queue> {
-        self.touch(id)?;
+        self.edit(id)?;
         let queue = self.queues.remove(&id)?;
         if let Some(due) = queue.listed_at {
             self.due.remove(&(due, id));
@@ -169,7 +169,7 @@ impl Queues {
             entrance: Entrance::DeadLetter,
             is_repair: false,
         };
-        let queue = self.touch(to).expect("the source queue is local");
+        let queue = self.edit(to).expect("the source queue is local");
         queue.append(tables, at, arrival)
     }
 
@@ -181,7 +181,7 @@ impl Queues {
         id: QueueId,
         budget: usize,
     ) -> Result<(usize, Vec<DeadEntry>), Fault> {
-        let queue = self.touch(id).expect("the index is up to date");
+        let queue = self.edit(id).expect("the index is up to date");
         let expired = queue.expire(tables, at, budget)?;
         self.update_due(id);
         Ok(expired)

@@ -138,7 +138,7 @@ impl Machine<dyn Tables> {
     }
 
     fn store_redo(&mut self, id: SubscriptionId, task: RedoTask) -> Outcome {
-        *self.redos.touch(id) = LastRedo(Some(task.clone()));
+        *self.redos.edit(id) = LastRedo(Some(task.clone()));
         Outcome::Redo(Box::new(task))
     }
 
@@ -442,7 +442,7 @@ impl Machine<dyn Tables> {
         messages: impl Iterator<Item = (QueueId, u64)>,
     ) -> Result<(), Fault> {
         for (id, sequence) in messages {
-            let queue = self.queues.touch(id).expect("the queue is local");
+            let queue = self.queues.edit(id).expect("the queue is local");
             let result = queue.cancel(&mut self.tables, sequence, false, Exit::Retracted)?;
             assert_eq!(result, Ok(true), "entry {sequence} of queue {id} waits");
         }

@@ -85,7 +85,7 @@ impl Salvage<'_> {
                     machine.outboxes.remove(&mut machine.tables, to);
                 }
                 for (from, _) in Vec::from_iter(machine.inboxes()) {
-                    *machine.inboxes.touch(from) = Inbox::default();
+                    *machine.inboxes.edit(from) = Inbox::default();
                 }
                 Ok(())
             })?;
@@ -137,7 +137,7 @@ impl Salvage<'_> {
             self.step(to, |machine| {
                 // Create the inbox. It shows that entries here may have times from another clock.
                 if from != to {
-                    machine.inboxes.touch(from);
+                    machine.inboxes.edit(from);
                 }
                 for item in items {
                     let payload = payloads[item.payload as usize];

@@ -44,7 +44,7 @@ impl Machine<dyn Tables> {
         let state_before = self.state.clone();
         let mut findings = Vec::new();
         for (id, sequences) in lost_entries {
-            let Some(queue) = self.queues.touch(id) else {
+            let Some(queue) = self.queues.edit(id) else {
                 continue;
             };
             let mut count = 0;

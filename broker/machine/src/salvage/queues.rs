@@ -202,7 +202,7 @@ impl Salvage<'_> {
         }
 
         self.step(group, |machine| {
-            let queue = machine.queues.touch(id).expect("the queue is local");
+            let queue = machine.queues.edit(id).expect("the queue is local");
             queue.replace_incoming(incoming);
             // Without a source nothing more can arrive, so end the move.
             if source.is_none() {

@@ -66,13 +66,13 @@ impl<R: Record> Records<R> {
     }
 
     /// Returns a record for a change, and creates it if it is missing.
-    pub(crate) fn touch(&mut self, id: R::Id) -> &mut R {
+    pub(crate) fn edit(&mut self, id: R::Id) -> &mut R {
         self.touched.insert(id);
         self.records.entry(id).or_default()
     }
 
     /// Returns an existing record for a change.
-    pub(crate) fn touch_known(&mut self, id: R::Id) -> Option<&mut R> {
+    pub(crate) fn edit_existing(&mut self, id: R::Id) -> Option<&mut R> {
         let record = self.records.get_mut(&id)?;
         self.touched.insert(id);
         Some(record)

@@ -30,7 +30,7 @@ impl Topics {
             }
             positions.sort_unstable();
 
-            let topic = self.topics.touch(id);
+            let topic = self.topics.edit(id);
             for payload in row.erase(&positions) {
                 tables.release(payload, 1);
                 topic.bytes -= u64::from(payload.len);

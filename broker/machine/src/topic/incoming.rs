@@ -16,7 +16,7 @@ impl Topics {
         encoded_topic: &[u8],
     ) -> Result<(), Fault> {
         let topic: Topic = row::decode(Topic::NAME, encoded_topic)?;
-        *self.topics.touch(id) = Topic {
+        *self.topics.edit(id) = Topic {
             first: topic.last + 1,
             bytes: 0,
             ..topic
@@ -35,7 +35,7 @@ impl Topics {
         payloads: &[PayloadRef],
         move_began_at: Timestamp,
     ) -> bool {
-        let topic = self.topics.touch(id);
+        let topic = self.topics.edit(id);
         // A gap means that retention has already dropped events that are newer than this row.
         let leaves_gap = topic.first != last + 1;
         let is_retention_off = topic.retention.bytes == 0;

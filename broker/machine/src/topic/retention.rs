@@ -127,7 +127,7 @@ impl Topics {
         budget: usize,
     ) -> Result<usize, Fault> {
         let pinned = self.pinned(id);
-        let topic = self.topics.touch_known(id);
+        let topic = self.topics.edit_existing(id);
         let topic = topic.expect("the index is up to date");
         let is_over_limit = topic.is_over_limit(pinned);
         let should_drop = |topic: &Topic, row: &EventRow| {
@@ -165,7 +165,7 @@ impl Topics {
         };
         let target_bytes = retained_bytes.saturating_sub(bytes);
         let pinned = self.pinned(id);
-        let topic = self.topics.touch_known(id);
+        let topic = self.topics.edit_existing(id);
         let topic = topic.expect("the topic was just selected");
 
         let first = topic.first;

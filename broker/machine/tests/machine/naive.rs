@@ -86,7 +86,7 @@ impl Naive {
             Command::StartRedrive(start) => self.start_redrive(start),
             Command::StopRedrive(stop) => self.stop_redrive(*stop),
             Command::TakeOver(_)
-            | Command::TakeTopic(_)
+            | Command::TopicMovePart(_)
             | Command::RedriveSelected(_)
             | Command::Import(_)
             | Command::Transfer(_)

@@ -3,7 +3,7 @@
 use millrace_model::catalog::Movable;
 use millrace_model::log::command::{
     CatalogCommand, EventOptions, Expect, OutboxTarget, Park, Publish, RemoteTargets, Routed,
-    TakeTopic, TopicStage,
+    TopicMovePart, TopicStage,
 };
 use millrace_model::log::query::EventsWanted;
 use millrace_model::rollout::deployment::DeploymentDetails;
@@ -168,21 +168,21 @@ impl Run {
         }
         let topic = self.all.catalog().topics["t"].topic.clone();
         let Some(moving) = topic.moving else { return };
-        let (revision, needs) = (moving.revision, self.all.catalog().revision);
+        let (revision, min_revision) = (moving.revision, self.all.catalog().revision);
         if !moving.handover_started {
             self.all.change(CatalogCommand::Leave { revision });
             return;
         }
-        let probe = TakeTopic {
+        let probe = TopicMovePart {
             topic: topic.id,
             revision,
-            needs,
+            min_revision,
             stage: TopicStage::Done,
             next: TopicStage::Done,
             rows: vec![],
         };
         let Outcome::TopicTaken(stage) =
-            self.apply(moving.to, Proposal::bare(Command::TakeTopic(probe)))
+            self.apply(moving.to, Proposal::bare(Command::TopicMovePart(probe)))
         else {
             return;
         };
@@ -196,7 +196,7 @@ impl Run {
             .unwrap()
         {
             let part = Proposal {
-                command: Command::TakeTopic(part),
+                command: Command::TopicMovePart(part),
                 payloads: places.iter().map(|it| source.text(*it).into()).collect(),
             };
             self.last = Some((moving.to, part.clone()));

@@ -137,7 +137,7 @@ impl utoipa::ToSchema for Name {}
 
 /// Whether a name matches a pattern of the same account, in which `*` matches any text.
 #[must_use]
-pub fn fits<'n>(pattern: &str, name: &'n str) -> bool {
+pub fn matches_pattern<'n>(pattern: &str, name: &'n str) -> bool {
     let ((account, pattern), (own, name)) = (Account::split(pattern), Account::split(name));
     if account != own {
         return false;
@@ -201,7 +201,7 @@ mod tests {
             ("a*a", "aa"),
             ("123456789012:o*", "123456789012:orders"),
         ] {
-            assert!(fits(pattern, name), "{pattern} {name}");
+            assert!(matches_pattern(pattern, name), "{pattern} {name}");
         }
         for (pattern, name) in [
             ("", "orders"),
@@ -212,7 +212,7 @@ mod tests {
             ("*", "123456789012:orders"),
             ("123456789012:*", "orders"),
         ] {
-            assert!(!fits(pattern, name), "{pattern} {name}");
+            assert!(!matches_pattern(pattern, name), "{pattern} {name}");
         }
     }
 }

@@ -61,7 +61,7 @@ pub use settle::{
     Receive, ReceiveAfter, ReceiveUntried, RetryNow, Rewind, Settle, SettleVerb, Settlement,
 };
 pub use split::SplitPart;
-pub use topic_move::TakeTopic;
+pub use topic_move::TopicMovePart;
 pub use within::WithRemoteQueues;
 
 pub use crate::log::outcome::TopicStage;
@@ -139,7 +139,7 @@ pub enum Command {
     /// Moves dead letters back, from a cursor on.
     RedriveStep(RedriveStep),
     /// Takes over a part of a topic that moves here.
-    TakeTopic(TakeTopic),
+    TopicMovePart(TopicMovePart),
     /// Moves chosen dead letters back.
     RedriveSelected(RedriveSelected),
     /// Accepts events from a link.

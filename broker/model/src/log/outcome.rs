@@ -407,7 +407,7 @@ pub struct Imported {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TopicStage {
     /// Waits until the target has deleted stale rows of the topic and these subscriptions.
-    Ask(Vec<SubscriptionId>),
+    Prepare(Vec<SubscriptionId>),
     /// Copies the next sequence, cursors and parked ranges. The target then accepts publishes.
     Begin,
     /// The idempotency keys after this one.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Number;
 use utoipa::ToSchema;
 
-use crate::base::name::{Name, fits};
+use crate::base::name::{Name, matches_pattern};
 use crate::limit;
 use crate::observe::metric::{Kind, Object, Stats};
 use crate::problem::{Problem, out_of_range};
@@ -230,13 +230,13 @@ impl AlarmConfig {
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
         let (_, name) = self.series();
-        with_stats!(self.object()?, F => F::series(name).map(|series| series.kind))
+        with_stats!(self.object()?, S => S::series(name).map(|series| series.kind))
     }
 
     /// The kind of objects that the alarm watches.
     #[must_use]
     pub fn object(&self) -> Option<Object> {
-        Object::of(self.series().0)
+        Object::from_name(self.series().0)
     }
 
     /// Whether the alarm watches the broker itself. Only the default account may have such alarms.
@@ -259,7 +259,8 @@ impl AlarmConfig {
     #[must_use]
     pub fn watches(&self, name: &str) -> bool {
         let except = self.except.as_ref();
-        fits(&self.matches, name) && !except.is_some_and(|except| fits(except, name))
+        matches_pattern(&self.matches, name)
+            && !except.is_some_and(|except| matches_pattern(except, name))
     }
 
     /// The one object that the alarm watches, if `match` has no wildcard.

@@ -78,7 +78,7 @@ impl StatsKey {
     /// The number of values in its stats.
     #[must_use]
     pub fn count(self) -> usize {
-        with_stats!(self.object(), F => <F as Stats>::COUNT)
+        with_stats!(self.object(), S => <S as Stats>::COUNT)
     }
 }
 
@@ -207,12 +207,12 @@ impl StatsWriter {
     }
 
     /// Writes the stats of a resource; `None` removes it.
-    pub fn write<F: Stats>(&mut self, resource: StatsKey, stats: Option<&F>) {
+    pub fn write<S: Stats>(&mut self, resource: StatsKey, stats: Option<&S>) {
         let Some(stats) = stats else {
             return self.remove(resource);
         };
         let mut values = [0; VALUES_MAX];
-        let values = &mut values[..F::COUNT];
+        let values = &mut values[..S::COUNT];
         stats.write(values);
         self.write_values(resource, values);
     }

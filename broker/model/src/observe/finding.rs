@@ -69,7 +69,7 @@ impl Finding {
     #[must_use]
     pub fn about(self, kind: Object, name: &str) -> ResourceFinding {
         ResourceFinding {
-            kind: with_stats!(kind, F => <F as Stats>::KIND),
+            kind: with_stats!(kind, S => <S as Stats>::KIND),
             name: name.to_owned(),
             finding: self,
         }

@@ -64,60 +64,60 @@ impl Object {
 
     /// Its name, as in `queue:orders` and `queue.ready`.
     #[must_use]
-    pub fn word(self) -> &'static str {
-        with_stats!(self, F => F::KIND)
+    pub fn name(self) -> &'static str {
+        with_stats!(self, S => S::KIND)
     }
 
     /// The kind with this name.
     #[must_use]
-    pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.word() == word)
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
     /// Whether an object without a report has no stats, rather than zeros: a node that has not
     /// reported yet need not be down.
     #[must_use]
-    pub fn is_told_of(self) -> bool {
+    pub fn is_unknown_until_reported(self) -> bool {
         matches!(self, Self::Group | Self::Node)
     }
 }
 
-/// Evaluates an expression with a kind's stats type: `with_stats!(object, F => F::COUNT)`.
+/// Evaluates an expression with a kind's stats type: `with_stats!(object, S => S::COUNT)`.
 #[macro_export]
 macro_rules! with_stats {
-    ($object:expr, $figures:ident => $do:expr) => {
+    ($object:expr, $stats:ident => $body:expr) => {
         match $object {
             $crate::observe::metric::Object::Queue => {
-                type $figures = $crate::observe::metric::QueueStats;
-                $do
+                type $stats = $crate::observe::metric::QueueStats;
+                $body
             }
             $crate::observe::metric::Object::Topic => {
-                type $figures = $crate::observe::metric::TopicStats;
-                $do
+                type $stats = $crate::observe::metric::TopicStats;
+                $body
             }
             $crate::observe::metric::Object::Subscription => {
-                type $figures = $crate::observe::metric::SubscriptionStats;
-                $do
+                type $stats = $crate::observe::metric::SubscriptionStats;
+                $body
             }
             $crate::observe::metric::Object::Plugin => {
-                type $figures = $crate::observe::metric::PluginStats;
-                $do
+                type $stats = $crate::observe::metric::PluginStats;
+                $body
             }
             $crate::observe::metric::Object::Group => {
-                type $figures = $crate::observe::metric::GroupStats;
-                $do
+                type $stats = $crate::observe::metric::GroupStats;
+                $body
             }
             $crate::observe::metric::Object::Link => {
-                type $figures = $crate::observe::metric::LinkStats;
-                $do
+                type $stats = $crate::observe::metric::LinkStats;
+                $body
             }
             $crate::observe::metric::Object::User => {
-                type $figures = $crate::observe::metric::UserStats;
-                $do
+                type $stats = $crate::observe::metric::UserStats;
+                $body
             }
             $crate::observe::metric::Object::Node => {
-                type $figures = $crate::observe::metric::NodeStats;
-                $do
+                type $stats = $crate::observe::metric::NodeStats;
+                $body
             }
         }
     };
@@ -125,7 +125,7 @@ macro_rules! with_stats {
 
 /// Implements [`Stats`] for a flat list of numbers, given its kind, its `/metrics/objects`
 /// families and its series.
-macro_rules! counted {
+macro_rules! impl_stats {
     ($name:ident, $kind:literal, [$($family:expr,)*], [$($row:expr,)*]) => {
         impl super::Stats for $name {
             const COUNT: usize = Self::COUNT;
@@ -145,13 +145,13 @@ macro_rules! counted {
                 Self::default()
             }
 
-            fn with(self, other: Self) -> Self {
+            fn combine(self, other: Self) -> Self {
                 sums(self.values(), other.values()).into()
             }
         }
     };
 }
-pub(crate) use counted;
+pub(crate) use impl_stats;
 
 /// The stats of a resource, as integers.
 pub trait Stats: Copy + Default + Sized + 'static {
@@ -176,7 +176,7 @@ pub trait Stats: Copy + Default + Sized + 'static {
 
     /// Combines the stats of two resources.
     #[must_use]
-    fn with(self, other: Self) -> Self;
+    fn combine(self, other: Self) -> Self;
 
     /// The series of a name.
     #[must_use]
@@ -221,7 +221,7 @@ pub enum Unit {
 
 /// The encoding of a value as an integer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum Encoding {
     /// As it is.
     Whole,
     /// In millionths.
@@ -235,7 +235,7 @@ pub enum Form {
 
 /// One series.
 #[derive(Debug)]
-pub struct Metric<F: 'static> {
+pub struct Metric<S: 'static> {
     /// Its name; empty if only `/metrics/objects` has it.
     pub name: &'static str,
     /// Its type.
@@ -246,8 +246,8 @@ pub struct Metric<F: 'static> {
     pub help: &'static str,
     /// The family of `/metrics/objects` that has it.
     pub export: Option<Export>,
-    form: Form,
-    read: fn(&F) -> u64,
+    encoding: Encoding,
+    read: fn(&S) -> u64,
 }
 
 /// The place of a series in `/metrics/objects`.
@@ -259,13 +259,13 @@ pub struct Export {
     pub label: Option<(&'static str, &'static str)>,
 }
 
-impl<F: Stats> Metric<F> {
+impl<S: Stats> Metric<S> {
     const fn new(
         name: &'static str,
         kind: Kind,
         unit: Unit,
-        form: Form,
-        read: fn(&F) -> u64,
+        encoding: Encoding,
+        read: fn(&S) -> u64,
         help: &'static str,
     ) -> Self {
         Self {
@@ -274,15 +274,15 @@ impl<F: Stats> Metric<F> {
             unit,
             help,
             export: None,
-            form,
+            encoding,
             read,
         }
     }
 
     /// A series without a name: the difference of two totals. Stats are read during writes
     /// ([`crate::observe::board`]), so `read` must allow for a part that exceeds the whole.
-    const fn unnamed(kind: Kind, unit: Unit, read: fn(&F) -> u64) -> Self {
-        Self::new("", kind, unit, Form::Whole, read, "")
+    const fn unnamed(kind: Kind, unit: Unit, read: fn(&S) -> u64) -> Self {
+        Self::new("", kind, unit, Encoding::Whole, read, "")
     }
 
     const fn export(self, family: &'static str, label: &'static str, value: &'static str) -> Self {
@@ -301,15 +301,15 @@ impl<F: Stats> Metric<F> {
         clippy::cast_precision_loss,
         reason = "15 digits are enough for whoever looks at a chart"
     )]
-    pub fn value(&self, stats: &F, at: u64) -> f64 {
+    pub fn value(&self, stats: &S, at: u64) -> f64 {
         let value = (self.read)(stats);
-        match self.form {
-            Form::Whole => value as f64,
-            Form::Millionths => value as f64 / 1e6,
-            Form::Since if value == 0 => 0.0,
-            Form::Since => at.saturating_sub(value) as f64,
-            Form::Until if value == 0 => f64::INFINITY,
-            Form::Until => value.saturating_sub(at) as f64,
+        match self.encoding {
+            Encoding::Whole => value as f64,
+            Encoding::Millionths => value as f64 / 1e6,
+            Encoding::Since if value == 0 => 0.0,
+            Encoding::Since => at.saturating_sub(value) as f64,
+            Encoding::Until if value == 0 => f64::INFINITY,
+            Encoding::Until => value.saturating_sub(at) as f64,
         }
     }
 }
@@ -320,52 +320,52 @@ mod tests {
 
     use super::*;
 
-    fn check<F: Stats + PartialEq + std::fmt::Debug>() {
-        let named = F::TABLE.iter().filter(|metric| !metric.name.is_empty());
+    fn check<S: Stats + PartialEq + std::fmt::Debug>() {
+        let named = S::TABLE.iter().filter(|metric| !metric.name.is_empty());
         let names: Vec<_> = named.map(|metric| metric.name).collect();
         let all: BTreeSet<_> = names.iter().collect();
         assert_eq!(all.len(), names.len(), "a name stands for one series");
-        let families = F::TABLE
+        let families = S::TABLE
             .iter()
             .filter_map(|metric| Some(metric.export?.family));
         let families: BTreeSet<_> = families.collect();
         assert_eq!(
             families,
-            F::FAMILIES.iter().map(|(name, _)| *name).collect()
+            S::FAMILIES.iter().map(|(name, _)| *name).collect()
         );
-        let exports: Vec<_> = F::TABLE.iter().filter_map(|metric| metric.export).collect();
+        let exports: Vec<_> = S::TABLE.iter().filter_map(|metric| metric.export).collect();
         let places = exports.iter().map(|export| (export.family, export.label));
         assert_eq!(places.collect::<BTreeSet<_>>().len(), exports.len());
-        let values: Vec<_> = (1..=F::COUNT as u64).map(|value| value * value).collect();
-        let stats = F::read(&values).expect("as many as there are");
-        let mut again = vec![0; F::COUNT];
+        let values: Vec<_> = (1..=S::COUNT as u64).map(|value| value * value).collect();
+        let stats = S::read(&values).expect("as many as there are");
+        let mut again = vec![0; S::COUNT];
         stats.write(&mut again);
         assert_eq!(again, values);
-        assert_eq!(F::read(&values[1..]), None);
+        assert_eq!(S::read(&values[1..]), None);
     }
 
     #[test]
-    fn each_series_is_declared_once_and_figures_come_back() {
+    fn each_series_is_declared_once_and_stats_round_trip() {
         for object in Object::ALL {
-            with_stats!(object, F => check::<F>());
-            assert_eq!(Object::of(object.word()), Some(object));
+            with_stats!(object, S => check::<S>());
+            assert_eq!(Object::from_name(object.name()), Some(object));
         }
     }
 
     /// Simulates a torn read: each value is from a different batch.
-    fn torn<F: Stats>() {
+    fn torn<S: Stats>() {
         for newest_first in [true, false] {
-            let count = F::COUNT as u64;
+            let count = S::COUNT as u64;
             let values = (0..count).map(|at| if newest_first { count - at } else { at });
-            let stats = F::read(&values.collect::<Vec<_>>()).expect("as many as there are");
-            for metric in F::TABLE {
+            let stats = S::read(&values.collect::<Vec<_>>()).expect("as many as there are");
+            for metric in S::TABLE {
                 assert!(metric.value(&stats, 0) <= 1e3, "{:?}", metric.export);
             }
         }
     }
 
     #[test]
-    fn figures_of_two_batches_are_numbers_still() {
+    fn a_torn_read_does_not_underflow() {
         torn::<QueueStats>();
         torn::<TopicStats>();
     }

@@ -145,7 +145,7 @@ impl Versions {
 
     /// Records in a new deployment which version it introduces, and which one that replaces.
     /// `in_force_before` is the version that was in force until this deployment.
-    pub fn describe(&self, deployment: &mut Deployment, in_force_before: Option<u64>) {
+    pub fn record_in(&self, deployment: &mut Deployment, in_force_before: Option<u64>) {
         if let Some(trial) = self.trial {
             deployment.version = Some(trial.version);
             deployment.previous_version = Some(self.baseline);

@@ -171,7 +171,7 @@ fn lines_of(record: &AlarmLogEntry) -> Vec<String> {
 /// The name of an object. Groups and nodes have only a number, so their kind is put in front.
 fn called(record: &AlarmLogEntry, seen: &ObjectValue) -> String {
     match record.rule.object() {
-        Some(kind @ (Object::Group | Object::Node)) => format!("{} {}", kind.word(), seen.name),
+        Some(kind @ (Object::Group | Object::Node)) => format!("{} {}", kind.name(), seen.name),
         _ => seen.name.clone(),
     }
 }

@@ -21,24 +21,24 @@ impl Auth<'_> {
     pub async fn resource_policy(
         self,
         principal: Principal,
-        of: &PolicyOwner,
+        owner: &PolicyOwner,
     ) -> Result<Arc<ResourcePolicy>, ServiceError> {
-        self.authorize(principal, Action::Get, of.resource())
+        self.authorize(principal, Action::Get, owner.resource())
             .await?;
-        let stored = policy(&*self.context.fresh().await?, of)?;
-        stored.ok_or_else(|| Refusal::PolicyNotFound(of.name().to_string()).into())
+        let stored = policy(&*self.context.fresh().await?, owner)?;
+        stored.ok_or_else(|| Refusal::PolicyNotFound(owner.name().to_string()).into())
     }
 
     /// Refuses a caller who may not change the policy of a queue or topic.
     ///
     /// # Errors
     /// `forbidden`, or an availability error.
-    pub async fn may_put_policy(
+    pub async fn authorize_put_policy(
         self,
         principal: Principal,
-        of: &PolicyOwner,
+        owner: &PolicyOwner,
     ) -> Result<(), ServiceError> {
-        self.authorize_rights(principal, Action::PutPolicy, of.resource())
+        self.authorize_rights(principal, Action::PutPolicy, owner.resource())
             .await
     }
 
@@ -72,26 +72,30 @@ impl Auth<'_> {
     pub async fn put_resource_policy(
         self,
         principal: Principal,
-        of: PolicyOwner,
+        owner: PolicyOwner,
         config: ResourcePolicyConfig,
         precondition: &Precondition,
     ) -> Result<Put<ResourcePolicy>, ServiceError> {
-        self.may_put_policy(principal, &of).await?;
-        ServiceError::check(config.problems(&of))?;
+        self.authorize_put_policy(principal, &owner).await?;
+        ServiceError::check(config.problems(&owner))?;
 
-        let current = policy(&*self.context.fresh().await?, &of)?;
+        let current = policy(&*self.context.fresh().await?, &owner)?;
         self.check_policy_format(&config)?;
         // A document of AWS may deny users whose names cannot exist here.
         let is_new = current
             .as_ref()
             .is_none_or(|policy| policy.settings.config != config);
         if is_new && config.document.is_none() {
-            ServiceError::check(config.void_denies(&of, self.context.account()))?;
+            ServiceError::check(config.denies_that_match_nothing(&owner, self.context.account()))?;
         }
 
         let expect = precondition.expect(current.map(|policy| policy.settings.version))?;
         let revokes = config.denies();
-        let command = CatalogCommand::PutResourcePolicy { of, config, expect };
+        let command = CatalogCommand::PutResourcePolicy {
+            of: owner,
+            config,
+            expect,
+        };
         let put = self.put::<ResourcePolicy>(principal, command).await?;
 
         // This may be the retry of a request that made the change, but whose response was lost.
@@ -109,13 +113,13 @@ impl Auth<'_> {
     pub async fn delete_resource_policy(
         self,
         principal: Principal,
-        of: PolicyOwner,
+        owner: PolicyOwner,
         precondition: &Precondition,
     ) -> Result<(), ServiceError> {
-        self.may_put_policy(principal, &of).await?;
-        let current = policy(&*self.context.fresh().await?, &of)?;
+        self.authorize_put_policy(principal, &owner).await?;
+        let current = policy(&*self.context.fresh().await?, &owner)?;
         let expect = precondition.expect(current.map(|policy| policy.settings.version))?;
-        let command = CatalogCommand::DeleteResourcePolicy { of, expect };
+        let command = CatalogCommand::DeleteResourcePolicy { of: owner, expect };
         self.delete(principal, command).await?;
         self.await_lease_expiry().await;
         Ok(())
@@ -124,9 +128,9 @@ impl Auth<'_> {
 
 fn policy(
     catalog: &Catalog,
-    of: &PolicyOwner,
+    owner: &PolicyOwner,
 ) -> Result<Option<Arc<ResourcePolicy>>, ServiceError> {
-    Ok(match of {
+    Ok(match owner {
         PolicyOwner::Queue(name) => lookup::queue(catalog, name.as_str())?.policy.clone(),
         PolicyOwner::Topic(name) => {
             let route = lookup::topic(catalog, name.as_str())?;

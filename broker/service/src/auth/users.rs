@@ -140,7 +140,10 @@ impl Auth<'_> {
         check_end(&config, self.context.clock().now())?;
         if let Some(restriction) = &config.restriction {
             ServiceError::check(problem::below("/restriction", restriction.problems()))?;
-            ServiceError::check(problem::below("/restriction", restriction.void_denies()))?;
+            ServiceError::check(problem::below(
+                "/restriction",
+                restriction.denies_that_match_nothing(),
+            ))?;
             if restriction.names_erase() {
                 check_erase_format(&self.context.full_catalog())?;
             }

@@ -52,7 +52,7 @@ impl NamedResource for Policy {
 
         let stored = catalog.policies.get(change.name);
         if stored.is_none_or(|policy| policy.settings.config != *config) {
-            ServiceError::check(config.void_denies())?;
+            ServiceError::check(config.denies_that_match_nothing())?;
         }
         Ok(())
     }

@@ -92,7 +92,7 @@ impl Observe<'_> {
         validate(self.auth(), principal, &mut config).await?;
         // Two weeks of many queues take a moment: one at a time.
         let _turn = self.state.alarm_checks.acquire().await;
-        let owned = self.overseen_by(principal);
+        let owned = self.scoped_for(principal);
         let tried = tokio::task::spawn_blocking(move || owned.part().try_now(&config, hours));
         tried
             .await
@@ -167,7 +167,7 @@ async fn validate(
         && config.is_on_broker()
         && !account.is_default()
     {
-        return Err(Refusal::DefaultAccountOnly(object.word().to_owned()).into());
+        return Err(Refusal::DefaultAccountOnly(object.name().to_owned()).into());
     }
 
     shorten(account, &mut config.matches)?;

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use millrace_model::base::name::fits;
+use millrace_model::base::name::matches_pattern;
 use millrace_model::catalog::{Link, User};
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Metric, Object, Stats};
@@ -44,7 +44,7 @@ pub struct HistoryRequest<'r> {
 }
 
 /// A series with its values, `None` where nothing is known.
-pub type Line = (&'static str, Vec<Option<f64>>);
+pub type SeriesValues = (&'static str, Vec<Option<f64>>);
 
 /// The past stats of some objects.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ pub struct History {
     /// Seconds between two points.
     pub step_seconds: u64,
     /// The series of each object, in the order in which they were asked for.
-    pub objects: Vec<(String, Vec<Line>)>,
+    pub objects: Vec<(String, Vec<SeriesValues>)>,
 }
 
 /// The current stats of an object: each series with its value.
@@ -62,9 +62,9 @@ pub type CurrentStats = Vec<(&'static str, f64)>;
 
 /// The stats of the resources whose groups this node leads.
 #[derive(Debug)]
-pub struct LedStats<F> {
+pub struct LedStats<S> {
     /// The name and stats of each resource.
-    pub objects: Vec<(String, F)>,
+    pub objects: Vec<(String, S)>,
     /// The number of matching resources beyond the limit.
     pub omitted: usize,
 }
@@ -94,8 +94,8 @@ impl Observe<'_> {
                 .await
                 .map_err(|_| ServiceError::bug("reading the history panicked"))?;
 
-            let lines = with_stats!(kind, F => lines::<F>(request.series, &past));
-            objects.push(((*name).to_owned(), lines?));
+            let series = with_stats!(kind, S => series_values::<S>(request.series, &past));
+            objects.push(((*name).to_owned(), series?));
 
             // The history adjusts the range to the samples that it has.
             from = past.from;
@@ -150,8 +150,8 @@ impl Observe<'_> {
         let at = self.context.clock().now().0 / 1_000;
         Ok(match (subject.object(), latest) {
             // No node has reported it yet.
-            (kind, None) if kind.is_told_of() => CurrentStats::new(),
-            (kind, latest) => with_stats!(kind, F => values(&read::<F>(latest), at)),
+            (kind, None) if kind.is_unknown_until_reported() => CurrentStats::new(),
+            (kind, latest) => with_stats!(kind, S => values(&stats_or_default::<S>(latest), at)),
         })
     }
 
@@ -160,13 +160,14 @@ impl Observe<'_> {
     ///
     /// # Errors
     /// `forbidden`.
-    pub async fn led_stats<F: Stats>(
+    pub async fn led_stats<S: Stats>(
         self,
         principal: Principal,
         matches: &str,
         max: usize,
-    ) -> Result<LedStats<F>, ServiceError> {
-        let kind = Object::of(F::KIND).ok_or_else(|| ServiceError::bug("unknown kind of stats"))?;
+    ) -> Result<LedStats<S>, ServiceError> {
+        let kind =
+            Object::from_name(S::KIND).ok_or_else(|| ServiceError::bug("unknown kind of stats"))?;
         self.auth()
             .authorize(principal, Action::Get, all_of(kind))
             .await?;
@@ -177,10 +178,13 @@ impl Observe<'_> {
             groups.any(|group| group.id == id && group.leader == Some(status.node))
         };
 
-        let owned = self.overseen_by(principal);
-        let observe = owned.part();
+        // An operator sees all accounts. `scoped` owns that context, and `observe` borrows it.
+        let scoped = self.scoped_for(principal);
+        let observe = scoped.part();
         let catalog = observe.context.log().catalog();
-        let is_wanted = |name: &str| fits(matches, name) || fits(matches, Account::split(name).1);
+        let is_wanted = |name: &str| {
+            matches_pattern(matches, name) || matches_pattern(matches, Account::split(name).1)
+        };
         let led: Vec<_> = objects_of(observe, kind, &catalog)
             .filter(|(name, group, _)| is_wanted(name) && leads(*group))
             .collect();
@@ -189,8 +193,8 @@ impl Observe<'_> {
         let stats = led.into_iter().take(max).filter_map(|(name, _, key)| {
             let now = self.state.watch.now(key);
             // A node that has not been reported yet need not be down.
-            let is_known = now.is_some() || !key.object().is_told_of();
-            is_known.then(|| (name.into_owned(), read(now)))
+            let is_known = now.is_some() || !key.object().is_unknown_until_reported();
+            is_known.then(|| (name.into_owned(), stats_or_default(now)))
         });
         Ok(LedStats {
             objects: stats.collect(),
@@ -419,49 +423,54 @@ fn objects_of<'a>(
     }
 }
 
-fn read<F: Stats>(values: Option<Vec<u64>>) -> F {
+/// Decodes stats. Missing ones are zeros.
+fn stats_or_default<S: Stats>(values: Option<Vec<u64>>) -> S {
     values
-        .and_then(|values| F::read(&values))
+        .and_then(|values| S::read(&values))
         .unwrap_or_default()
 }
 
-fn named<F: Stats>() -> impl Iterator<Item = &'static Metric<F>> {
-    F::TABLE.iter().filter(|series| !series.name.is_empty())
+/// Returns the series that have a name. The others exist only in `/metrics/objects`.
+fn named_series<S: Stats>() -> impl Iterator<Item = &'static Metric<S>> {
+    S::TABLE.iter().filter(|series| !series.name.is_empty())
 }
 
-fn values<F: Stats>(stats: &F, at: u64) -> CurrentStats {
-    let values = named::<F>().map(|series| (series.name, series.value(stats, at)));
+fn values<S: Stats>(stats: &S, at: u64) -> CurrentStats {
+    let values = named_series::<S>().map(|series| (series.name, series.value(stats, at)));
     values.collect()
 }
 
-/// The lines of some series, or of all.
-fn lines<F: Stats>(wanted: &[&str], past: &TimeSeries) -> Result<Vec<Line>, ServiceError> {
+/// Returns the values of the `wanted` series, or of all if none is named.
+fn series_values<S: Stats>(
+    wanted: &[&str],
+    past: &TimeSeries,
+) -> Result<Vec<SeriesValues>, ServiceError> {
     let series: Vec<_> = match wanted {
-        [] => named::<F>().collect(),
+        [] => named_series::<S>().collect(),
         _ => wanted
             .iter()
-            .map(|name| find::<F>(name))
+            .map(|name| find::<S>(name))
             .collect::<Result<_, _>>()?,
     };
 
     let points = past.points.iter();
-    let points = points.map(|point| point.as_ref().and_then(|point| F::read(point)));
+    let points = points.map(|point| point.as_ref().and_then(|point| S::read(point)));
     let points: Vec<_> = points.collect();
 
-    let line = |series: &'static Metric<F>| {
+    let values_of = |series: &'static Metric<S>| {
         let times = (past.from..).step_by(usize::try_from(past.step).unwrap_or(1));
-        let value = |(point, at): (&Option<F>, u64)| Some(series.value(point.as_ref()?, at));
+        let value = |(point, at): (&Option<S>, u64)| Some(series.value(point.as_ref()?, at));
         (series.name, points.iter().zip(times).map(value).collect())
     };
-    Ok(series.into_iter().map(line).collect())
+    Ok(series.into_iter().map(values_of).collect())
 }
 
-fn find<F: Stats>(name: &str) -> Result<&'static Metric<F>, ServiceError> {
-    F::series(name).ok_or_else(|| {
-        let names: Vec<_> = named::<F>().map(|series| series.name).collect();
+fn find<S: Stats>(name: &str) -> Result<&'static Metric<S>, ServiceError> {
+    S::series(name).ok_or_else(|| {
+        let names: Vec<_> = named_series::<S>().map(|series| series.name).collect();
         let detail = format!(
             "a {} has no series {name:?}; it has {}",
-            F::KIND,
+            S::KIND,
             names.join(", ")
         );
         ServiceError::problem("series", "unknown_metric", detail)

@@ -315,7 +315,7 @@ impl Aggregator {
                     self.losing.insert(*id);
                 }
                 let sum = self.subscriptions.entry(*id).or_default();
-                *sum = sum.with(increment);
+                *sum = sum.combine(increment);
             }
 
             for (id, counts) in &report.counts.topics {
@@ -328,7 +328,7 @@ impl Aggregator {
                 let before = baseline.and_then(|baseline| baseline.counts.plugins.get(name));
                 let increment = counts.since(&before.copied().unwrap_or_default());
                 let sum = plugin_increments.entry(name.clone()).or_default();
-                *sum = sum.with(increment);
+                *sum = sum.combine(increment);
             }
 
             self.last_reports.insert(node, report);
@@ -388,13 +388,13 @@ fn plugins(catalog: &Catalog) -> impl Iterator<Item = String> {
 }
 
 /// The last stats of an object in this node's history.
-fn last<F: Stats>(watch: &dyn Watch, key: StatsKey) -> Option<F> {
-    F::read(&watch.last(key)?)
+fn last<S: Stats>(watch: &dyn Watch, key: StatsKey) -> Option<S> {
+    S::read(&watch.last(key)?)
 }
 
 /// The current stats of an object.
-fn now<F: Stats>(watch: &dyn Watch, key: StatsKey) -> Option<F> {
-    F::read(&watch.now(key)?)
+fn now<S: Stats>(watch: &dyn Watch, key: StatsKey) -> Option<S> {
+    S::read(&watch.now(key)?)
 }
 
 /// A part of something, in millionths.
@@ -440,7 +440,7 @@ fn with_shares(
     increment: PluginStats,
     previous_increment: PluginStats,
 ) -> PluginStats {
-    let recent = increment.with(previous_increment);
+    let recent = increment.combine(previous_increment);
     // Counts are read while they grow: a part may be ahead of the whole.
     let ratio = |part, whole| share(part, whole).min(1_000_000);
     PluginStats {
@@ -449,7 +449,7 @@ fn with_shares(
             recent.fuel / recent.calls.max(1),
             limit::PLUGIN_CALL_FUEL_MAX,
         ),
-        ..totals.with(increment)
+        ..totals.combine(increment)
     }
 }
 

@@ -202,23 +202,23 @@ impl QueueRow {
 }
 
 /// The stats of a resource at both ends of an interval.
-pub(super) struct Interval<F> {
-    pub(super) before: F,
-    pub(super) now: F,
+pub(super) struct Interval<S> {
+    pub(super) before: S,
+    pub(super) now: S,
 }
 
 /// The stats of a resource [`RECENT`] seconds ago, and now; `None` if it was never used.
-fn recent<F: Stats>(watch: &dyn Watch, key: StatsKey, now: u64) -> Option<Interval<F>> {
+fn recent<S: Stats>(watch: &dyn Watch, key: StatsKey, now: u64) -> Option<Interval<S>> {
     within(watch, key, now, RECENT)
 }
 
 /// The same for any number of seconds, or as many as the history has.
-pub(super) fn within<F: Stats>(
+pub(super) fn within<S: Stats>(
     watch: &dyn Watch,
     key: StatsKey,
     now: u64,
     seconds: u64,
-) -> Option<Interval<F>> {
+) -> Option<Interval<S>> {
     let last = watch.now(key).filter(|values| !is_blank(values))?;
     let range = Range {
         from: now.saturating_sub(seconds),
@@ -227,14 +227,14 @@ pub(super) fn within<F: Stats>(
     };
     if watch.was_unused(key, range.from) {
         return Some(Interval {
-            before: F::default(),
-            now: F::read(&last)?,
+            before: S::default(),
+            now: S::read(&last)?,
         });
     }
 
     let first = watch.glance(key, range).points.into_iter().flatten().next();
     Some(Interval {
-        before: F::read(first.as_ref().unwrap_or(&last))?,
-        now: F::read(&last)?,
+        before: S::read(first.as_ref().unwrap_or(&last))?,
+        now: S::read(&last)?,
     })
 }

@@ -192,7 +192,7 @@ impl AllStats {
         let mut sums = BTreeMap::<_, PluginStats>::new();
         for ([plugin, ..], stats) in by_labels.iter() {
             let sum = sums.entry(plugin.clone()).or_default();
-            *sum = sum.with(stats.snapshot());
+            *sum = sum.combine(stats.snapshot());
         }
         sums
     }

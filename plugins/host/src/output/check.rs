@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue, Subscription};
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::limit::{DURATION_SECONDS_MAX, EVENT_DELIVERIES_MAX, EVENT_FORMS_BYTES_MAX};
+use millrace_model::limit::{DURATION_SECONDS_MAX, EVENT_DELIVERIES_MAX, EVENT_EDITS_BYTES_MAX};
 use millrace_model::messaging::output::{self, Destination, UNTOUCHED};
 use millrace_model::router::{PlanRequest, PlanScope};
 use millrace_model::{Event, Name, Notification, SubscriptionConfig, Timestamp};
@@ -299,7 +299,7 @@ impl OutputCheck {
 
             stored_bytes += prepared.stored_bytes();
             deliveries.extend(prepared.outputs());
-            if stored_bytes > EVENT_FORMS_BYTES_MAX
+            if stored_bytes > EVENT_EDITS_BYTES_MAX
                 || deliveries.len() > EVENT_DELIVERIES_MAX
                 || self.is_too_late(event, &prepared)
             {

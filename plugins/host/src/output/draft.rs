@@ -1,4 +1,8 @@
 //! [`Draft`]: the unfinished plan of one event.
+//!
+//! An *edit* is the event as a plugin has changed it. The plan stores each distinct edit once, in
+//! [`Plan::bodies`]. A delivery refers to its content by a payload number: 0 for the published
+//! event, and from 1 for the edits.
 
 use std::sync::Arc;
 
@@ -6,7 +10,7 @@ use bytes::Bytes;
 use millrace_model::base::id::Revision;
 use millrace_model::event::Event;
 use millrace_model::limit::{
-    DECISIONS_KEPT_MAX, EVENT_DECISIONS_MAX, EVENT_DELIVERIES_MAX, EVENT_FORMS_BYTES_MAX,
+    DECISIONS_KEPT_MAX, EVENT_DECISIONS_MAX, EVENT_DELIVERIES_MAX, EVENT_EDITS_BYTES_MAX,
 };
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::messaging::decision::Decision;
@@ -19,20 +23,20 @@ use millrace_model::time::Timestamp;
 use crate::call::plan_budget::PlanBudget;
 use crate::runtime::instance::writes_bytes;
 
-/// The number of recent outputs that are searched for a duplicate of a new one.
-const COMPARED_FORMS_MAX: usize = 16;
+/// The number of recent edits that are searched for a duplicate of a new one.
+const COMPARED_EDITS_MAX: usize = 16;
 
 /// The `deliverat` that a plugin gave an event; `None` if it removed the attribute.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Due(pub(crate) Option<Timestamp>);
 
-/// An event that is being routed: as published, or as a plugin changed it.
+/// An event that is being routed: as published, or as a plugin edited it.
 #[derive(Clone, Debug)]
 pub(crate) struct RoutedEvent {
     /// Its index in the request.
     pub(crate) index: usize,
-    /// The changed form, if it was changed.
-    pub(crate) changed: Option<Arc<Event>>,
+    /// The edit, if a plugin has made one.
+    pub(crate) edited: Option<Arc<Event>>,
     /// The number of its payload in the plan.
     pub(crate) payload: u32,
     /// The hash of its content for the delivery record, or [`UNTOUCHED`].
@@ -48,7 +52,7 @@ impl RoutedEvent {
     pub(crate) fn published(index: usize) -> Self {
         Self {
             index,
-            changed: None,
+            edited: None,
             payload: 0,
             content: UNTOUCHED,
             delay_ms: None,
@@ -56,9 +60,9 @@ impl RoutedEvent {
         }
     }
 
-    /// The event in its current form.
+    /// Returns the edit, or else the published event.
     pub(crate) fn event<'e>(&'e self, events: &'e [Event]) -> &'e Event {
-        self.changed.as_deref().unwrap_or(&events[self.index])
+        self.edited.as_deref().unwrap_or(&events[self.index])
     }
 
     /// Its payload and delay.
@@ -68,8 +72,8 @@ impl RoutedEvent {
 
     /// Approximate bytes that it holds while it is forwarded to a topic.
     pub(crate) fn bytes(&self) -> usize {
-        let changed = self.changed.as_ref();
-        size_of::<Self>() + changed.map_or(0, |event| size_of::<Event>() + event.data.bytes().len())
+        let edited = self.edited.as_ref();
+        size_of::<Self>() + edited.map_or(0, |event| size_of::<Event>() + event.data.bytes().len())
     }
 }
 
@@ -85,8 +89,8 @@ pub(crate) struct Draft {
     decisions: usize,
     /// Steps that filters have taken for it.
     pub(crate) filter_steps: u64,
-    /// Bytes of its changed forms.
-    forms_bytes: usize,
+    /// Bytes of its edits.
+    edited_bytes: usize,
     /// Bytes that it holds of the request's budget.
     bytes: usize,
     /// Whether it exceeded a limit, so that nothing more is planned for it.
@@ -108,7 +112,7 @@ impl Draft {
     ) -> bool {
         self.decisions += subscriptions;
         if self.decisions > EVENT_DECISIONS_MAX {
-            self.end(budget, Rejection::TooManyDeliveries);
+            self.abort(budget, Rejection::TooManyDeliveries);
         }
         !self.is_over
     }
@@ -127,7 +131,7 @@ impl Draft {
             return Ok(false);
         }
         if self.steps >= EVENT_DELIVERIES_MAX {
-            self.end(budget, Rejection::TooManyDeliveries);
+            self.abort(budget, Rejection::TooManyDeliveries);
             return Ok(false);
         }
         self.steps += 1;
@@ -151,7 +155,7 @@ impl Draft {
             self.bytes += bytes;
             return Ok(true);
         }
-        self.end(budget, Rejection::PlansTooLarge);
+        self.abort(budget, Rejection::PlansTooLarge);
         Ok(false)
     }
 
@@ -180,8 +184,9 @@ impl Draft {
         self.plan.trace.get_or_insert_default()
     }
 
-    /// Rejects the event, and releases its memory for other events.
-    pub(crate) fn end(&mut self, budget: &PlanBudget<'_>, rejection: Rejection) {
+    /// Rejects the event and stops its planning: discards the plan so far, including a rejection
+    /// from [`Draft::reject`], and releases its memory for other events.
+    pub(crate) fn abort(&mut self, budget: &PlanBudget<'_>, rejection: Rejection) {
         if self.is_over {
             return;
         }
@@ -193,32 +198,32 @@ impl Draft {
         };
     }
 
-    /// Counts `bytes` more of changed forms if they fit the event's limit. Returns whether they do.
+    /// Counts `bytes` more of edits if they fit the event's limit. Returns whether they do.
     pub(crate) fn reserve_edited_bytes(&mut self, bytes: usize) -> bool {
-        let sum = self.forms_bytes.saturating_add(bytes);
-        let fits = sum <= EVENT_FORMS_BYTES_MAX;
+        let sum = self.edited_bytes.saturating_add(bytes);
+        let fits = sum <= EVENT_EDITS_BYTES_MAX;
         if fits {
-            self.forms_bytes = sum;
+            self.edited_bytes = sum;
         }
         fits
     }
 
-    /// Whether a plugin has changed the event on any path.
+    /// Whether a plugin has edited the event on any path.
     pub(crate) fn has_edits(&self) -> bool {
         !self.plan.bodies.is_empty()
     }
 
-    /// Adds a changed form of the event unless it has an equal one, and returns its number.
-    pub(crate) fn add_body(&mut self, stored: Bytes) -> u32 {
+    /// Adds an edit unless the plan has an equal one, and returns its payload number.
+    pub(crate) fn add_edit(&mut self, stored: Bytes) -> u32 {
         let bodies = &mut self.plan.bodies;
-        let mut recent = (0..bodies.len()).rev().take(COMPARED_FORMS_MAX);
+        let mut recent = (0..bodies.len()).rev().take(COMPARED_EDITS_MAX);
         let index = recent
             .find(|index| bodies[*index] == stored)
             .unwrap_or_else(|| {
                 bodies.push(stored);
                 bodies.len() - 1
             });
-        u32::try_from(index + 1).expect("the forms of an event are bounded in bytes")
+        u32::try_from(index + 1).expect("the edits of an event are bounded in bytes")
     }
 
     /// Adds a delivery that was reserved with [`Draft::reserve_step`].
@@ -237,7 +242,8 @@ impl Draft {
         self.plan.parked.push(park);
     }
 
-    /// Refuses the event as a whole. Only the first refusal is reported.
+    /// Rejects the event. Unlike after [`Draft::abort`], planning continues, and the explanation is
+    /// kept. Only the first rejection is reported.
     pub(crate) fn reject(&mut self, rejection: Rejection) {
         self.plan.rejection.get_or_insert(rejection);
     }
@@ -271,13 +277,13 @@ impl Draft {
         self.plan.explained.push(explained);
     }
 
-    /// The plan for inspection only. Unlike `finish`, this keeps unused bodies, since the
+    /// The plan for inspection only. Unlike `finish`, this keeps unused edits, since the
     /// explanation refers to them.
     pub(crate) fn into_rehearsal(self) -> Plan {
         self.plan
     }
 
-    /// The final plan. A refused event keeps only its refusal and explanation. Bodies that no
+    /// The final plan. A refused event keeps only its refusal and explanation. Edits that no
     /// delivery or park uses are dropped.
     pub(crate) fn finish(self) -> Plan {
         let Self { mut plan, .. } = self;
@@ -296,9 +302,9 @@ impl Draft {
     }
 }
 
-/// Drops the bodies made for a topic whose subscriptions then took nothing, and renumbers the rest.
+/// Drops the edits made for a topic whose subscriptions then took nothing, and renumbers the rest.
 fn drop_unused(plan: &mut Plan) {
-    // Payload 0 is the event as published, which keeps its number. Body `n` is payload `n + 1`.
+    // Payload 0 is the event as published, which keeps its number. Edit `n` is payload `n + 1`.
     let mut is_used = vec![false; plan.bodies.len() + 1];
     is_used[0] = true;
     for delivery in &plan.deliveries {
@@ -350,10 +356,10 @@ mod tests {
     }
 
     #[test]
-    fn unused_bodies_go_and_the_others_are_numbered_anew() {
+    fn unused_edits_are_dropped_and_the_others_renumbered() {
         let mut draft = Draft::default();
-        for body in ["one", "two", "three"] {
-            draft.add_body(body.into());
+        for edit in ["one", "two", "three"] {
+            draft.add_edit(edit.into());
         }
         draft.deliver(delivery(3));
         draft.deliver(delivery(0));
@@ -364,9 +370,9 @@ mod tests {
     }
 
     #[test]
-    fn equal_forms_are_stored_once() {
+    fn equal_edits_are_stored_once() {
         let mut draft = Draft::default();
-        let numbers = ["one", "two", "one", "two"].map(|body| draft.add_body(body.into()));
+        let numbers = ["one", "two", "one", "two"].map(|edit| draft.add_edit(edit.into()));
         assert_eq!(numbers, [1, 2, 1, 2]);
         assert_eq!(draft.plan.bodies.len(), 2);
     }
@@ -374,8 +380,8 @@ mod tests {
     #[test]
     fn a_refused_event_has_nothing_but_the_refusal() {
         let mut draft = Draft::default();
-        let body = draft.add_body("changed".into());
-        draft.deliver(delivery(body));
+        let payload = draft.add_edit("changed".into());
+        draft.deliver(delivery(payload));
         let rejection = |code: &str| Rejection::ByPlugin {
             subscription: "s".into(),
             code: code.into(),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use millrace_model::depth;
 use millrace_model::event::{Attribute, Data, Event, media_type};
 use millrace_model::limit::{
-    DATA_LEVELS_MAX, EVENT_BYTES_MAX, EVENT_FORMS_BYTES_MAX, EXTENSIONS_MAX, STORED_EVENT_BYTES_MAX,
+    DATA_LEVELS_MAX, EVENT_BYTES_MAX, EVENT_EDITS_BYTES_MAX, EXTENSIONS_MAX, STORED_EVENT_BYTES_MAX,
 };
 
 use crate::runtime::contract::{AttributeEdit, Output, Payload};
@@ -138,7 +138,7 @@ pub(crate) fn stored(event: &Event) -> Result<Bytes, Failure> {
 /// The failure of valid outputs that are too large together.
 pub(crate) fn forms_too_large() -> Failure {
     let detail = format!(
-        "the plugin outputs and notifications for the event exceed {EVENT_FORMS_BYTES_MAX} bytes \
+        "the plugin outputs and notifications for the event exceed {EVENT_EDITS_BYTES_MAX} bytes \
          in total"
     );
     Failure::new("plugin_output_too_large", detail)

@@ -95,7 +95,7 @@ impl Planner<'_> {
             }
             Ok(Decision::Handled(outputs, writes)) => self.apply_stateful(here, outputs, writes),
             Ok(Decision::OverBudget) => {
-                self.drafts[here.routed.index].end(&self.budget, Rejection::PlansTooLarge);
+                self.drafts[here.routed.index].abort(&self.budget, Rejection::PlansTooLarge);
                 Ok(())
             }
             Ok(_) => self.record_drop(here),
@@ -319,14 +319,14 @@ impl Planner<'_> {
             ..routed.clone()
         };
 
-        // A timer that was stripped of its version numbers is changed, but has no body yet.
-        let new_body = changed.or_else(|| match &routed.changed {
+        // A timer that was stripped of its version numbers is an edit that the plan lacks.
+        let new_edit = changed.or_else(|| match &routed.edited {
             Some(timer) if routed.payload == 0 => Some((Event::clone(timer), timer.stored())),
             _ => None,
         });
-        if let Some((event, stored)) = new_body {
-            routed.payload = self.drafts[routed.index].add_body(stored);
-            routed.changed = Some(Arc::new(event));
+        if let Some((event, stored)) = new_edit {
+            routed.payload = self.drafts[routed.index].add_edit(stored);
+            routed.edited = Some(Arc::new(event));
         }
         routed
     }

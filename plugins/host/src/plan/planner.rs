@@ -137,7 +137,7 @@ impl<'p> Planner<'p> {
         if self.request.are_timers {
             // Only a parked timer keeps the numbers of its origin versions.
             for (routed, event) in published.iter_mut().zip(self.request.events.iter()) {
-                routed.changed = timer::unnumbered(event).map(Arc::new);
+                routed.edited = timer::unnumbered(event).map(Arc::new);
             }
         }
 
@@ -347,7 +347,7 @@ impl<'p> Planner<'p> {
                 let filtering = self.matcher.run(route, event, &mut draft.filter_steps);
                 match filtering.await? {
                     Ok(event_matches) => matches = event_matches,
-                    Err(rejection) => draft.end(&self.budget, rejection),
+                    Err(rejection) => draft.abort(&self.budget, rejection),
                 }
             }
             matches_by_event.push(matches);
@@ -436,7 +436,7 @@ impl<'p> Planner<'p> {
                 }
 
                 if !budget.take(TAKEN_BYTES)? {
-                    draft.end(&self.budget, Rejection::PlansTooLarge);
+                    draft.abort(&self.budget, Rejection::PlansTooLarge);
                     break;
                 }
                 taken.entry(index).or_default().push(place);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::Event;
-use millrace_model::limit::EVENT_FORMS_BYTES_MAX;
+use millrace_model::limit::EVENT_EDITS_BYTES_MAX;
 use millrace_model::rollout::trial::{
     CallCost, OutputData, PluginAnswer, PluginOutput, PluginReason, SetupCost, TrialOutcome,
     TrialRequest, TrialRun,
@@ -229,7 +229,7 @@ fn check(event: &Event, all: &[Output]) -> Result<(), Failure> {
         let position = Position { place, id: None };
         let changed = check::changed(event, output.clone(), position)?;
         bytes += changed.map_or(0, |(_, stored)| stored.len());
-        if bytes > EVENT_FORMS_BYTES_MAX {
+        if bytes > EVENT_EDITS_BYTES_MAX {
             return Err(edit::forms_too_large());
         }
     }

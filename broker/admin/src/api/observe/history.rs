@@ -108,15 +108,15 @@ pub(crate) struct Diagnosis {
 }
 
 pub(crate) async fn series(_: Call) -> Reply {
-    let of = |object| with_stats!(object, F => of::<F>().collect::<Vec<_>>());
+    let of = |object| with_stats!(object, S => of::<S>().collect::<Vec<_>>());
     let items = Object::ALL.into_iter().flat_map(of).collect();
     Ok(ok(&SeriesList { items }))
 }
 
-fn of<F: Stats>() -> impl Iterator<Item = SeriesView> {
-    let named = F::TABLE.iter().filter(|series| !series.name.is_empty());
+fn of<S: Stats>() -> impl Iterator<Item = SeriesView> {
+    let named = S::TABLE.iter().filter(|series| !series.name.is_empty());
     named.map(|series| SeriesView {
-        object: F::KIND,
+        object: S::KIND,
         name: series.name,
         kind: series.kind,
         unit: series.unit,

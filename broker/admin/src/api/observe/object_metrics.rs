@@ -56,9 +56,9 @@ pub(crate) const OBJECTS_OF: &[Param] = &[
 pub(crate) async fn show(call: Call) -> Reply {
     let query = call.query()?;
     let format = accept::choose(&call.head.headers, FORMATS);
-    let object = query.get("kind").and_then(Object::of);
+    let object = query.get("kind").and_then(Object::from_name);
     let object = object.unwrap_or(Object::Queue);
-    let open = with_stats!(object, F => text::<F>(&call, &query).await?);
+    let open = with_stats!(object, S => text::<S>(&call, &query).await?);
     let text = match format {
         OPENMETRICS => open,
         _ => classic::text(&open),
@@ -66,14 +66,14 @@ pub(crate) async fn show(call: Call) -> Reply {
     Ok(accept::response(text, FORMATS[format]))
 }
 
-async fn text<F>(call: &Call, query: &Query) -> Result<String, Failure>
+async fn text<S>(call: &Call, query: &Query) -> Result<String, Failure>
 where
-    F: Stats + fmt::Debug + Send + Sync,
+    S: Stats + fmt::Debug + Send + Sync,
 {
     let matches = query.get("match").unwrap_or("*");
     let most = query.number("limit").unwrap_or(OBJECTS);
     let observe = call.service().observe();
-    let stats = observe.led_stats::<F>(call.principal, matches, most);
+    let stats = observe.led_stats::<S>(call.principal, matches, most);
     let LedStats { objects, omitted } = stats.await?;
     let at = call.service().context().clock().now().0 / 1_000;
     let mut registry = Registry::default();
@@ -88,16 +88,16 @@ where
 }
 
 #[derive(Debug)]
-struct Objects<F> {
-    objects: Vec<(String, F)>,
+struct Objects<S> {
+    objects: Vec<(String, S)>,
     omitted: usize,
     /// Seconds since 1970.
     at: u64,
 }
 
-impl<F: Stats + fmt::Debug + Send + Sync> Collector for Objects<F> {
+impl<S: Stats + fmt::Debug + Send + Sync> Collector for Objects<S> {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        for (family, help) in F::FAMILIES {
+        for (family, help) in S::FAMILIES {
             self.family(&mut encoder, family, help)?;
         }
         let help = "Matching objects omitted because of `limit`.";
@@ -107,9 +107,9 @@ impl<F: Stats + fmt::Debug + Send + Sync> Collector for Objects<F> {
     }
 }
 
-impl<F: Stats> Objects<F> {
+impl<S: Stats> Objects<S> {
     fn family(&self, encoder: &mut DescriptorEncoder<'_>, family: &str, help: &str) -> fmt::Result {
-        let series = F::TABLE
+        let series = S::TABLE
             .iter()
             .filter_map(|series| Some((series, series.export?)));
         let series = series.filter(|(_, export)| export.family == family);
@@ -123,13 +123,13 @@ impl<F: Stats> Objects<F> {
         } else {
             MetricType::Gauge
         };
-        let name = format!("millrace_{}_{family}", F::KIND);
+        let name = format!("millrace_{}_{family}", S::KIND);
         let mut samples = encoder.encode_descriptor(&name, help, None, kind)?;
 
         for (object, stats) in &self.objects {
             for (series, Export { label, .. }) in &series {
                 let value = series.value(stats, self.at);
-                let mut labels = name_of(F::KIND, object);
+                let mut labels = name_of(S::KIND, object);
                 labels.extend(*label);
                 let mut sample = samples.encode_family(&labels)?;
                 match is_total {

@@ -33,7 +33,7 @@ impl Machine<dyn Tables> {
             }
             MoveChunk::Begin(queues) => {
                 // An inbox also records that entries may have times from another group's clock.
-                self.inboxes.touch(take_over.source);
+                self.inboxes.edit(take_over.source);
                 self.begin_queues(revision, &queues)?
             }
             MoveChunk::Entries {
@@ -103,7 +103,7 @@ impl Machine<dyn Tables> {
             self.queues.insert(id, queue);
             let history = departure.history.as_ref();
             if let Some(redrives) = history.and_then(QueueRedrives::from_history) {
-                *self.redrives.touch(id) = redrives;
+                *self.redrives.edit(id) = redrives;
             }
         }
 
@@ -148,7 +148,7 @@ impl Machine<dyn Tables> {
             (false, MoveProgress::Entries { .. } | MoveProgress::Rest { .. }) => Queue::store_chunk,
             (_, progress) => return Ok(progress),
         };
-        if let Some(queue) = self.queues.touch(id) {
+        if let Some(queue) = self.queues.edit(id) {
             store(queue, &mut self.tables, self.state.time, chunk)?;
         }
         Ok(self.move_progress(revision, id))
@@ -165,7 +165,7 @@ impl Machine<dyn Tables> {
     ) -> Result<MoveProgress, Fault> {
         check_payloads(entries.len(), payloads)?;
         if self.move_progress(revision, id) == (MoveProgress::Acked { next: from })
-            && let Some(queue) = self.queues.touch(id)
+            && let Some(queue) = self.queues.edit(id)
         {
             queue.store_moved_acked(&mut self.tables, entries, payloads, next);
         }
@@ -181,7 +181,7 @@ impl Machine<dyn Tables> {
         is_last: bool,
     ) -> Result<MoveProgress, Fault> {
         if self.move_progress(revision, id) == (MoveProgress::Keys { after })
-            && let Some(queue) = self.queues.touch(id)
+            && let Some(queue) = self.queues.edit(id)
         {
             let scope = KeyScope::Queue(id);
             for record in keys {

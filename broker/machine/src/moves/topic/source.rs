@@ -1,7 +1,7 @@
 //! The source's side of a topic move: reads the frozen rows in parts.
 
 use millrace_model::base::row;
-use millrace_model::log::command::{TakeTopic, TopicStage};
+use millrace_model::log::command::{TopicMovePart, TopicStage};
 use millrace_model::tables::Row;
 use millrace_model::{
     Fault, KeyScope, PayloadRef, Revision, SubscriptionId, Tables, TopicId, limit,
@@ -68,7 +68,7 @@ impl Machine<dyn Tables> {
         topic: TopicId,
         revision: Revision,
         stage: TopicStage,
-    ) -> Result<Option<(TakeTopic, Vec<PayloadRef>)>, Fault> {
+    ) -> Result<Option<(TopicMovePart, Vec<PayloadRef>)>, Fault> {
         let Some(moving) = self.topic_moves.get(topic) else {
             return Ok(None);
         };
@@ -92,13 +92,13 @@ impl Machine<dyn Tables> {
             }
             TopicStage::Events(before) => self.add_events(&mut part, topic, *before)?,
             TopicStage::Finish => TopicStage::Done,
-            TopicStage::Ask(_) | TopicStage::Done => return Ok(None),
+            TopicStage::Prepare(_) | TopicStage::Done => return Ok(None),
         };
 
-        let command = TakeTopic {
+        let command = TopicMovePart {
             topic,
             revision,
-            needs: self.state.revision,
+            min_revision: self.state.revision,
             stage,
             next,
             rows: part.rows,

@@ -2,8 +2,8 @@
 
 use millrace_model::base::row;
 use millrace_model::jobs::cursor::Cursor;
-use millrace_model::log::command::{TakeTopic, TopicStage};
-use millrace_model::messaging::state::Write;
+use millrace_model::log::command::{TopicMovePart, TopicStage};
+use millrace_model::messaging::state::{Size, Write};
 use millrace_model::tables::Row;
 use millrace_model::{
     Fault, KeyScope, Outcome, PayloadRef, Refusal, SubscriptionId, Tables, TopicId,
@@ -25,15 +25,15 @@ impl Machine<dyn Tables> {
     /// Applies a part if the move is at its stage. Returns the stage that this group needs next.
     pub(crate) fn apply_topic_move(
         &mut self,
-        part: TakeTopic,
+        part: TopicMovePart,
         payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
-        if part.needs > self.state.revision {
+        if part.min_revision > self.state.revision {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         }
 
         let id = part.topic;
-        if let TopicStage::Ask(subscriptions) = &part.stage {
+        if let TopicStage::Prepare(subscriptions) = &part.stage {
             let is_ready = self.is_topic_swept(id, subscriptions);
             let next_stage = if is_ready { part.next } else { part.stage };
             return Ok(Outcome::TopicTaken(next_stage));
@@ -67,7 +67,7 @@ impl Machine<dyn Tables> {
     fn apply_topic_part(
         &mut self,
         mut arrival: IncomingTopic,
-        part: TakeTopic,
+        part: TopicMovePart,
         mut payloads: &[PayloadRef],
     ) -> Result<(), Fault> {
         self.topics.write_pending(&mut self.tables);
@@ -116,7 +116,7 @@ impl Machine<dyn Tables> {
                 self.apply_moved_timers(id()?, set);
             }
             TopicRow::Value => self.apply_value(arrival, key, value)?,
-            TopicRow::Redo => *self.redos.touch(id()?) = row::decode(ROW_NAME, value)?,
+            TopicRow::Redo => *self.redos.edit(id()?) = row::decode(ROW_NAME, value)?,
             TopicRow::Results => {
                 let record = row::decode(ROW_NAME, value)?;
                 let scope = KeyScope::Topic(topic);
@@ -158,20 +158,29 @@ impl Machine<dyn Tables> {
         id: SubscriptionId,
         mut cursor: Cursor,
     ) {
-        let migration = cursor
-            .migration
-            .iter_mut()
-            .map(|migration| (&mut migration.size, true));
-        for (size, is_migration) in migration.chain([(&mut cursor.state, false)]) {
-            let source_space = std::mem::take(size).state_id;
-            if source_space > 0 {
-                self.state.last_space += 1;
-                size.state_id = self.state.last_space;
-                arrival.spaces.insert(source_space, (id, is_migration));
-            }
+        if let Some(migration) = &mut cursor.migration
+            && let Some(source_space) = self.replace_space(&mut migration.size)
+        {
+            arrival.spaces.insert(source_space, (id, true));
         }
+        if let Some(source_space) = self.replace_space(&mut cursor.state) {
+            arrival.spaces.insert(source_space, (id, false));
+        }
+
         self.topics.pin(cursor.topic, id, Some(cursor.needs));
-        *self.cursors.touch(id) = cursor;
+        *self.cursors.edit(id) = cursor;
+    }
+
+    /// Empties a state. If it had a space in the source, gives it a new one, and returns the old.
+    fn replace_space(&mut self, size: &mut Size) -> Option<u32> {
+        let source_space = std::mem::take(size).state_id;
+        if source_space == 0 {
+            return None;
+        }
+
+        self.state.last_space += 1;
+        size.state_id = self.state.last_space;
+        Some(source_space)
     }
 
     /// Writes a plugin's value or timer to the local space that replaces its space in the source.
@@ -192,7 +201,7 @@ impl Machine<dyn Tables> {
         }
         let owner = arrival.spaces.get(&space);
         let &(id, is_migration) = owner.ok_or_else(|| damaged(ROW_NAME))?;
-        let cursor = self.cursors.touch(id);
+        let cursor = self.cursors.edit(id);
         let size = match &mut cursor.migration {
             Some(migration) if is_migration => &mut migration.size,
             _ => &mut cursor.state,

@@ -21,7 +21,7 @@ use crate::messaging::plan::{Plan, SplitPlan};
 impl Machine<dyn Tables> {
     pub(crate) fn withhold(&mut self, command: Withhold) -> Outcome {
         let until = (command.ms > 0).then(|| self.state.time.plus_ms(command.ms));
-        let Some(queue) = self.queues.touch(command.queue) else {
+        let Some(queue) = self.queues.edit(command.queue) else {
             return self.refuse_queue(command.queue);
         };
         queue.withhold(until);

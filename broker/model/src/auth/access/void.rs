@@ -15,7 +15,7 @@ const DIGITS: usize = 12;
 impl PolicyConfig {
     /// One problem for each denied resource that no request can name.
     #[must_use]
-    pub fn void_denies(&self) -> Vec<Problem> {
+    pub fn denies_that_match_nothing(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (statement_index, statement) in self.statements.iter().enumerate() {
             if statement.effect != Effect::Deny {
@@ -46,7 +46,7 @@ impl PolicyConfig {
 impl ResourcePolicyConfig {
     /// One problem for each deny that no request can match, if `owner` of `account` had the policy.
     #[must_use]
-    pub fn void_denies(&self, owner: &PolicyOwner, account: Account) -> Vec<Problem> {
+    pub fn denies_that_match_nothing(&self, owner: &PolicyOwner, account: Account) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (statement_index, statement) in self.statements.iter().enumerate() {
             if statement.effect != Effect::Deny {

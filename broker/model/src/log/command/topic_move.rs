@@ -8,13 +8,13 @@ use crate::log::outcome::TopicStage;
 
 /// One part of a topic's move. The target ignores it unless it is at `stage`, so a repeat is safe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TakeTopic {
+pub struct TopicMovePart {
     /// The topic.
     pub topic: TopicId,
     /// The revision that began the move.
     pub revision: Revision,
     /// The revision that the target must have adopted.
-    pub needs: Revision,
+    pub min_revision: Revision,
     /// The stage of this part.
     pub stage: TopicStage,
     /// The stage of the next part.

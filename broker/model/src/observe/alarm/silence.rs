@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::base::name::fits;
+use crate::base::name::matches_pattern;
 use crate::limit;
 use crate::problem::Problem;
 use crate::time::Timestamp;
@@ -49,8 +49,8 @@ impl SilenceConfig {
     pub fn covers(&self, alarm: &str, object: &str, at: Timestamp) -> bool {
         let is_on = self.from.is_none_or(|from| from <= at) && at < self.to;
         // A lone `*` matches the objects of all accounts.
-        let is_meant = self.object == "*" || fits(&self.object, object);
-        is_on && is_meant && fits(&self.alarm, alarm)
+        let is_meant = self.object == "*" || matches_pattern(&self.object, object);
+        is_on && is_meant && matches_pattern(&self.alarm, alarm)
     }
 
     /// Validates the configuration.

@@ -1,9 +1,9 @@
 //! The series of groups.
 
-use super::Form::{Millionths, Whole};
+use super::Encoding::{Millionths, Whole};
 use super::Kind::State;
 use super::Unit::{Count, Flag, Messages, Ratio, Requests, Seconds};
-use super::{Metric, counted};
+use super::{Metric, impl_stats};
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
@@ -27,7 +27,7 @@ numbers! {
 type Row = Metric<GroupStats>;
 
 // `/metrics` has the others.
-counted! { GroupStats, "group", [
+impl_stats! { GroupStats, "group", [
     ("has_leader", "1 if the group has a leader, otherwise 0."),
 ], [
     Row::new("has_leader", State, Flag, Whole, |stats| stats.has_leader, "1 if the group has a leader, otherwise 0. Without one, its topics and queues accept nothing").export("has_leader", "", ""),

@@ -1,9 +1,9 @@
 //! The series of links.
 
-use super::Form::{Since, Whole};
+use super::Encoding::{Since, Whole};
 use super::Kind::{State, Total};
 use super::Unit::{Flag, Messages, Seconds};
-use super::{Metric, counted};
+use super::{Metric, impl_stats};
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
@@ -32,7 +32,7 @@ numbers! {
 
 type Row = Metric<LinkStats>;
 
-counted! { LinkStats, "link", [
+impl_stats! { LinkStats, "link", [
     ("events", "Events of the link, by outcome."),
     ("lost_recently", "1 for an hour after the link has lost events."),
     ("lag_events", "Events that wait at the source of the link."),

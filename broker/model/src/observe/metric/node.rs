@@ -1,9 +1,9 @@
 //! The series of nodes.
 
-use super::Form::{Millionths, Until, Whole};
+use super::Encoding::{Millionths, Until, Whole};
 use super::Kind::State;
 use super::Unit::{Bytes, Count, Flag, Ratio, Seconds};
-use super::{Metric, counted};
+use super::{Metric, impl_stats};
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
@@ -47,7 +47,7 @@ impl NodeStats {
 
 type Row = Metric<NodeStats>;
 
-counted! { NodeStats, "node", [
+impl_stats! { NodeStats, "node", [
     ("up", "1 if the node responds to other nodes, otherwise 0."),
     ("ready", "1 if the node is ready to serve requests, otherwise 0."),
     ("disk_free_ratio", "Free share of the disk that holds the log."),

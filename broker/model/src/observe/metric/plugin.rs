@@ -1,9 +1,9 @@
 //! The series of plugin versions.
 
-use super::Form::{Millionths, Whole};
+use super::Encoding::{Millionths, Whole};
 use super::Kind::{State, Total};
 use super::Unit::{Count, Messages, Ratio, Seconds};
-use super::{Metric, counted};
+use super::{Metric, impl_stats};
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
@@ -34,7 +34,7 @@ numbers! {
 type Row = Metric<PluginStats>;
 
 // `/metrics` has the others, by subscription.
-counted! { PluginStats, "plugin", [
+impl_stats! { PluginStats, "plugin", [
     ("failure_ratio", "Share of recent events on which the plugin failed."),
     ("fuel_ratio", "Instructions used by recent calls, as a share of the limit per call."),
 ], [

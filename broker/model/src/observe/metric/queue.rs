@@ -1,6 +1,6 @@
 //! The series of queues.
 
-use super::Form::{Millionths, Since, Whole};
+use super::Encoding::{Millionths, Since, Whole};
 use super::Kind::{State, Total};
 use super::Unit::{Bytes, Flag, Messages, Ratio, Requests, Seconds};
 use super::{Metric, ReceiverStats, Stats};
@@ -145,7 +145,7 @@ impl Stats for QueueStats {
         Self { state: QueueState::default(), receivers, ..self }
     }
 
-    fn with(self, other: Self) -> Self {
+    fn combine(self, other: Self) -> Self {
         // The gauges add up, except that the fullest queue and the oldest message count. A time of
         // 0 means that a queue has no ready message.
         let times = [self.state.oldest, other.state.oldest];
@@ -156,7 +156,7 @@ impl Stats for QueueStats {
         };
 
         let totals = sums(self.totals.values(), other.totals.values()).into();
-        let receivers = self.receivers.with(other.receivers);
+        let receivers = self.receivers.combine(other.receivers);
         Self { state, totals, receivers }
     }
 }

@@ -30,7 +30,7 @@ numbers! {
 impl ReceiverStats {
     /// Combines the stats of two queues, or of one queue at two nodes.
     #[must_use]
-    pub fn with(self, other: Self) -> Self {
+    pub fn combine(self, other: Self) -> Self {
         Self {
             stuck: self.stuck.max(other.stuck),
             push_fails: self.push_fails.max(other.push_fails),

@@ -1,9 +1,9 @@
 //! The series of subscriptions.
 
-use super::Form::Whole;
+use super::Encoding::Whole;
 use super::Kind::{State, Total};
 use super::Unit::Messages;
-use super::{Metric, counted};
+use super::{Metric, impl_stats};
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
@@ -36,7 +36,7 @@ numbers! {
 
 type Row = Metric<SubscriptionStats>;
 
-counted! { SubscriptionStats, "subscription", [
+impl_stats! { SubscriptionStats, "subscription", [
     ("parked_events", "Events on the parked list of the subscription."),
     ("events", "Published events, by the subscription's decision."),
     ("lag_events", "Retained events that an asynchronous subscription has not processed yet, and overdue timers."),

@@ -1,6 +1,6 @@
 //! The metrics of topics.
 
-use super::Form::Whole;
+use super::Encoding::Whole;
 use super::Kind::{State, Total};
 use super::Unit::{Bytes, Count, Messages, Requests};
 use super::{Metric, Stats};
@@ -44,7 +44,7 @@ numbers! {
 impl ArrivalStats {
     /// Adds the stats of two topics, or of one topic at two nodes.
     #[must_use]
-    pub fn with(self, other: Self) -> Self {
+    pub fn combine(self, other: Self) -> Self {
         sums(self.values(), other.values()).into()
     }
 }
@@ -130,11 +130,11 @@ impl Stats for TopicStats {
         Self { state: TopicState { published, ..TopicState::default() }, arrivals, ..self }
     }
 
-    fn with(self, other: Self) -> Self {
+    fn combine(self, other: Self) -> Self {
         Self {
             state: sums(self.state.values(), other.state.values()).into(),
             totals: sums(self.totals.values(), other.totals.values()).into(),
-            arrivals: self.arrivals.with(other.arrivals),
+            arrivals: self.arrivals.combine(other.arrivals),
         }
     }
 }

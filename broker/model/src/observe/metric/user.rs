@@ -1,9 +1,9 @@
 //! The series of users.
 
-use super::Form::Until;
+use super::Encoding::Until;
 use super::Kind::State;
 use super::Unit::Seconds;
-use super::{Metric, counted};
+use super::{Metric, impl_stats};
 use crate::messaging::totals::{numbers, sums};
 
 numbers! {
@@ -19,7 +19,7 @@ type Row = Metric<UserStats>;
 const KEY_SECONDS: &str =
     "Time until the first of the user's keys in use expires; null if none does within 14 days";
 
-counted! { UserStats, "user", [
+impl_stats! { UserStats, "user", [
     ("key_expires_timestamp_seconds", "First expiry of a key in use; 0 if none is within 14 days."),
 ], [
     Row::new("key_seconds", State, Seconds, Until, |user| user.key_ends, KEY_SECONDS),

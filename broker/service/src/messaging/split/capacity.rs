@@ -1,5 +1,8 @@
-//! Checks the queues that the command of a split's first part does not see: those of later parts,
-//! and the other partitions of a queue.
+//! Checks that the queues of a split request have capacity.
+//!
+//! A *split* stores a large request as a series of batches, its *parts*, with one command for each.
+//! Only the first command can be refused for a full queue. This file checks the queues that this
+//! command does not see: those of later parts, and the other partitions of a queue.
 
 use std::collections::BTreeSet;
 
@@ -65,10 +68,10 @@ impl Messaging<'_> {
                     .read::<FreeCapacity>(queue.group, Query::FreeCapacity(queue.id)),
             );
         }
-        let vacancies = try_join_all(reads).await?;
+        let capacities = try_join_all(reads).await?;
 
         let mut full = Vec::new();
-        for (queue, capacity) in queues.into_iter().zip(vacancies) {
+        for (queue, capacity) in queues.into_iter().zip(capacities) {
             // A queue that is moving or deleted does not answer, and is left to the command.
             if capacity.is_ok_and(|capacity| !capacity.takes(EnqueueReason::New, 1)) {
                 full.push(queue);

@@ -137,7 +137,7 @@ impl Observe<'_> {
         let state = wanted.state;
         let limit = wanted.limit + 1;
         let _turn = self.state.alarm_checks.acquire().await;
-        let owned = self.overseen_by(principal);
+        let owned = self.scoped_for(principal);
         let reading = tokio::task::spawn_blocking(move || {
             let after = (after_alarm.as_str(), after_object.as_str());
             owned

@@ -192,16 +192,16 @@ impl<'v> View<'v> {
         let past = self.observe.state.watch.glance(key, self.range);
         let (_, name) = self.config.series();
         let kind = key.object();
-        Some(with_stats!(kind, F => self.values::<F>(kind, F::series(name), &past)))
+        Some(with_stats!(kind, S => self.values::<S>(kind, S::series(name), &past)))
     }
 
     /// The values of a series. They are all unknown if this broker no longer has the series.
-    fn values<F: Stats>(&self, kind: Kind, series: Option<&Metric<F>>, past: &TimeSeries) -> Line {
+    fn values<S: Stats>(&self, kind: Kind, series: Option<&Metric<S>>, past: &TimeSeries) -> Line {
         let times = (past.from..).step_by(usize::try_from(past.step).unwrap_or(1));
         let value = |(point, at): (&Option<Vec<u64>>, u64)| {
             self.known.at(at)?;
-            let stats = point.as_ref().and_then(|point| F::read(point));
-            let stats = stats.or_else(|| (!kind.is_told_of()).then(F::default));
+            let stats = point.as_ref().and_then(|point| S::read(point));
+            let stats = stats.or_else(|| (!kind.is_unknown_until_reported()).then(S::default));
             Some(series?.value(&stats?, at))
         };
         Line {

@@ -44,10 +44,10 @@ impl Subject {
     }
 
     fn sum(&self, parts: impl Iterator<Item: AsRef<[u64]>>) -> Vec<u64> {
-        with_stats!(self.object(), F => {
-            let parts = parts.filter_map(|part| F::read(part.as_ref()));
-            let mut values = vec![0; F::COUNT];
-            parts.fold(F::default(), F::with).write(&mut values);
+        with_stats!(self.object(), S => {
+            let parts = parts.filter_map(|part| S::read(part.as_ref()));
+            let mut values = vec![0; S::COUNT];
+            parts.fold(S::default(), S::combine).write(&mut values);
             values
         })
     }

@@ -62,7 +62,7 @@ impl Receivers {
         at: u64,
     ) {
         let receivers = self.0.entry(queue).or_default();
-        receivers.stats = receivers.stats.with(reported.news(before, at));
+        receivers.stats = receivers.stats.combine(reported.news(before, at));
     }
 
     /// Updates each queue's share of redeliveries, and writes its stats.

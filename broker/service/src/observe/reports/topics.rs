@@ -27,7 +27,7 @@ impl Topics {
         // Nodes keep reporting deleted topics, which must not get an entry again.
         if increment != ArrivalStats::default() {
             let sum = self.0.entry(topic).or_default();
-            *sum = sum.with(increment);
+            *sum = sum.combine(increment);
         }
     }
 

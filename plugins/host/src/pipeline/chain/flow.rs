@@ -2,7 +2,7 @@
 
 use millrace_model::Problem;
 use millrace_model::event::Event;
-use millrace_model::limit::{EVENT_FORMS_BYTES_MAX, PIPELINE_OUTPUTS_MAX};
+use millrace_model::limit::{EVENT_EDITS_BYTES_MAX, PIPELINE_OUTPUTS_MAX};
 use millrace_model::messaging::state::Writes;
 use millrace_model::router::PlanError;
 
@@ -275,7 +275,7 @@ fn choice_before_timers() -> Failure {
 }
 
 fn check_bytes(bytes: usize) -> Result<(), Halt> {
-    if bytes > EVENT_FORMS_BYTES_MAX {
+    if bytes > EVENT_EDITS_BYTES_MAX {
         return Err(Halt::Invalid(edit::forms_too_large()));
     }
     Ok(())

@@ -64,7 +64,7 @@ impl Planner<'_> {
         // A shared failure may be the fault of another event in the batch. This event is stored,
         // so it can come first in the next request and be tried alone.
         if failure.is_shared && is_requested_subscription && !is_publish {
-            self.drafts[here.routed.index].end(&self.budget, Rejection::PlansTooLarge);
+            self.drafts[here.routed.index].abort(&self.budget, Rejection::PlansTooLarge);
             return Ok(());
         }
 
