@@ -10,7 +10,7 @@ use turmoil::net::{TcpListener, TcpStream};
 
 use crate::client::{below, pause};
 use crate::planted_faults::Plant;
-use crate::publisher::key_of;
+use crate::publisher::{KEYS, key_of};
 use crate::received::id;
 use crate::resources::{HOOK, RECEIVES_MAX, REFUSED};
 use crate::scene::{Phase, SimulationState};
@@ -39,20 +39,20 @@ pub(crate) struct Post {
 }
 
 /// Accepts connections forever.
-pub(crate) async fn run(scene: Rc<SimulationState>) -> turmoil::Result {
+pub(crate) async fn run(simulation: Rc<SimulationState>) -> turmoil::Result {
     let listener = TcpListener::bind(("0.0.0.0", 80)).await?;
     loop {
         let (stream, _) = listener.accept().await?;
-        tokio::task::spawn_local(serve(Rc::clone(&scene), stream));
+        tokio::task::spawn_local(serve(Rc::clone(&simulation), stream));
     }
 }
 
 /// Serves a connection, which has one request.
-async fn serve(scene: Rc<SimulationState>, mut stream: TcpStream) {
+async fn serve(simulation: Rc<SimulationState>, mut stream: TcpStream) {
     let Some(request) = read(&mut stream).await else {
         return;
     };
-    match scene.posted(&request) {
+    match simulation.posted(&request) {
         Some(status) => {
             let answer = format!("HTTP/1.1 {status} x\r\ncontent-length: 0\r\n\r\n");
             // The broker may have disconnected.
@@ -102,7 +102,7 @@ impl SimulationState {
             sequence, attempt, ..
         } = *request;
         let id = id(&request.event);
-        let is_planted = self.is_planted(Plant::Tries);
+        let is_planted = self.is_planted(Plant::Attempts);
         if attempt > if is_planted { 0 } else { RECEIVES_MAX } {
             self.report_wrong(format!(
                 "posted too often: entry {sequence} of {HOOK}, {attempt} times"
@@ -110,7 +110,7 @@ impl SimulationState {
         }
         self.check_number(HOOK, sequence, &id);
 
-        let (is_taken, answer) = self.treatment(&id);
+        let (is_taken, answer) = self.choose_response(&id);
         self.log(format!(
             "{ENDPOINT}: {id} as {sequence}, attempt {attempt}, taken: {is_taken}: {answer:?}"
         ));
@@ -135,9 +135,10 @@ impl SimulationState {
     }
 
     /// Decides whether to accept an event, and with which status to respond, if at all.
-    fn treatment(&self, id: &str) -> (bool, Option<u16>) {
-        // A few events are always refused, and become dead letters.
-        if History::digest(id.as_bytes()) / 6 % 16 == 0 {
+    fn choose_response(&self, id: &str) -> (bool, Option<u16>) {
+        // One event in 16 is always refused, and becomes a dead letter. The digest modulo `KEYS` is
+        // the event's key, so the division makes this choice independent of the key.
+        if History::digest(id.as_bytes()) / KEYS % 16 == 0 {
             return (false, Some(422));
         }
         if self.phase.get() != Phase::Load {

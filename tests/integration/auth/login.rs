@@ -5,11 +5,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use millrace_tests::{Broker, cli};
+use tempfile::TempDir;
 
-use crate::scene::{TOKEN, file_of_tokens, guarded};
+use crate::scene::{TOKEN, broker_with_tokens, file_of_tokens};
 
-/// Runs a command of whoever lives in `home`, with `input` in a pipe: its exit code, and all that
-/// it prints.
+/// Runs a command with this `HOME`, and `input` on standard input. Returns its exit code and all
+/// its output.
 fn run(home: &Path, line: &str, input: &str) -> (i32, String) {
     let command = cli(line).env("HOME", home);
     let finished = command.input(input.as_bytes()).run();
@@ -22,28 +23,59 @@ fn succeeds(home: &Path, line: &str, input: &str) -> String {
     text
 }
 
-fn fails(home: &Path, line: &str, input: &str, told: &str) {
+fn fails(home: &Path, line: &str, input: &str, expected_error: &str) {
     let (code, text) = run(home, line, input);
-    assert!(code != 0 && text.contains(told), "{line}: {text}");
+    assert!(code != 0 && text.contains(expected_error), "{line}: {text}");
 }
 
-#[test]
-fn commands_after_a_login_need_no_flags_until_the_logout() {
-    let (folder, tokens) = file_of_tokens(TOKEN);
-    let (broker, home) = (guarded(&tokens), folder.path());
-    let profiles = home.join(".config/millrace/profiles.json");
+/// Starts a broker that requires [`TOKEN`]. Returns it with a home folder that has no profile.
+fn start() -> (Broker, TempDir) {
+    let (home, tokens) = file_of_tokens(TOKEN);
+    (broker_with_tokens(&tokens), home)
+}
+
+/// Saves the operator's token as the default profile, and that of the viewer ann as the profile
+/// `ann`. Returns ann's token.
+fn log_in_as_operator_and_ann(broker: &Broker, home: &Path) -> String {
     let login = format!("login --server {}", broker.url());
-    fails(home, &login, "wrong\n", "invalid_credentials");
-    fails(home, &login, "", "unauthenticated");
-    assert!(!profiles.exists());
-    assert!(!succeeds(home, &login, TOKEN).contains(TOKEN));
-    let mode = fs::metadata(&profiles).unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600);
+    succeeds(home, &login, TOKEN);
     succeeds(home, "user create ann --policy viewer", "");
     let key = succeeds(home, "key create ann", "");
     succeeds(home, &format!("{login} --profile ann"), &key);
-    let ann = format!("you are user ann at {} (profile ann)\n", broker.url());
-    assert_eq!(succeeds(home, "--profile ann whoami", ""), ann);
+    key
+}
+
+/// The output of `whoami` for the profile `ann`.
+fn whoami_of_ann(broker: &Broker) -> String {
+    format!("you are user ann at {} (profile ann)\n", broker.url())
+}
+
+#[test]
+fn a_login_saves_only_a_valid_token_and_keeps_it_private() {
+    let (broker, folder) = start();
+    let home = folder.path();
+    let profiles = home.join(".config/millrace/profiles.json");
+    let login = format!("login --server {}", broker.url());
+
+    fails(home, &login, "wrong\n", "invalid_credentials");
+    fails(home, &login, "", "unauthenticated");
+    assert!(!profiles.exists());
+
+    assert!(!succeeds(home, &login, TOKEN).contains(TOKEN));
+    let mode = fs::metadata(&profiles).unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+}
+
+#[test]
+fn commands_after_a_login_use_the_default_profile_or_a_named_one() {
+    let (broker, folder) = start();
+    let home = folder.path();
+    log_in_as_operator_and_ann(&broker, home);
+
+    assert_eq!(
+        succeeds(home, "--profile ann whoami", ""),
+        whoami_of_ann(&broker)
+    );
     fails(home, "queue create q --profile ann", "", "forbidden");
     succeeds(home, "queue create q", "");
     fails(
@@ -52,20 +84,43 @@ fn commands_after_a_login_need_no_flags_until_the_logout() {
         "",
         "profiles: ann, default",
     );
-    // A new token keeps the broker of the profile.
-    succeeds(home, "login", &key);
+}
+
+#[test]
+fn a_login_with_a_new_token_keeps_the_broker_of_the_profile() {
+    let (broker, folder) = start();
+    let home = folder.path();
+    let key_of_ann = log_in_as_operator_and_ann(&broker, home);
+
+    succeeds(home, "login", &key_of_ann);
+
     fails(home, "queue create r", "", "forbidden");
+}
+
+#[test]
+fn a_logout_ends_only_the_login_of_its_profile() {
+    let (broker, folder) = start();
+    let home = folder.path();
+    log_in_as_operator_and_ann(&broker, home);
+
     succeeds(home, "logout", "");
+
     let list = format!("queue list --server {}", broker.url());
     fails(home, &list, "", "millrace login");
-    assert_eq!(succeeds(home, "whoami --profile ann", ""), ann);
+    assert_eq!(
+        succeeds(home, "whoami --profile ann", ""),
+        whoami_of_ann(&broker)
+    );
 }
 
 #[test]
 fn the_token_of_a_profile_goes_to_no_other_broker() {
     let (folder, tokens) = file_of_tokens(TOKEN);
-    // Both brokers would take the token.
-    let (own, other, home) = (guarded(&tokens), guarded(&tokens), folder.path());
+    // Both brokers would accept the token.
+    let own = broker_with_tokens(&tokens);
+    let other = broker_with_tokens(&tokens);
+    let home = folder.path();
+
     succeeds(home, &format!("login --server {}", own.url()), TOKEN);
     succeeds(home, &format!("queue list --server {}/", own.address()), "");
     let list = format!("queue list --server {}", other.url());

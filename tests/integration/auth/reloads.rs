@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use millrace_tests::{Broker, Certificates, Cli, eventually, faketime, millrace};
 
-use crate::scene::{TOKEN, file_of_tokens, guarded};
+use crate::scene::{TOKEN, broker_with_tokens, file_of_tokens};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -30,7 +30,7 @@ fn wait_for_lines(broker: &Broker, text: &str, count: usize) {
 #[test]
 fn a_file_is_read_again_after_a_failure() {
     let (_folder, file) = file_of_tokens(TOKEN);
-    let broker = guarded(&file);
+    let broker = broker_with_tokens(&file);
     replace(file.as_ref(), "");
     wait_for_lines(&broker, "the new tokens cannot be used", 1);
 

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use millrace_tests::{Broker, Cli, TestResponse, closed_address};
 use serde_json::{Value, json};
 
-use crate::scene::{TOKEN, file_of_tokens, guarded};
+use crate::scene::{TOKEN, broker_with_tokens, file_of_tokens};
 
 /// A token that no broker knows. It may be good elsewhere, so it is a secret as well.
 const WRONG: &str = "canaryOfAWrongToken0123456789";
@@ -120,7 +120,7 @@ fn files_with(folder: &Path, canaries: &[String]) -> String {
 #[test]
 fn no_secret_is_in_anything_that_the_broker_writes() {
     let (folder, tokens) = file_of_tokens(TOKEN);
-    let mut broker = guarded(&tokens);
+    let mut broker = broker_with_tokens(&tokens);
     broker.kill();
     broker.set("MILLRACE_LOG", "trace");
     broker.restart();

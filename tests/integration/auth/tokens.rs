@@ -9,12 +9,12 @@ use millrace_tests::{Broker, Cli, Wait, assert_contains, cli, raw};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::scene::{TOKEN, file_of_tokens, guarded};
+use crate::scene::{TOKEN, broker_with_tokens, file_of_tokens};
 
 #[test]
 fn who_has_no_token_may_ask_nothing_in_other_protocols_either() {
     let (_folder, file) = file_of_tokens(&format!("{TOKEN}\n"));
-    let broker = guarded(&file);
+    let broker = broker_with_tokens(&file);
     let client = broker.client();
     let create = br#"{"QueueName": "q"}"#;
     let json = [
@@ -65,7 +65,7 @@ fn who_has_no_token_may_ask_nothing_in_other_protocols_either() {
 #[test]
 fn the_body_of_a_stranger_is_not_read_in_other_protocols_either() {
     let (_folder, file) = file_of_tokens(&format!("{TOKEN}\n"));
-    let broker = guarded(&file);
+    let broker = broker_with_tokens(&file);
     let address = broker.url().trim_start_matches("http://");
     for authorization in ["Bearer wrong", "Basic Og==", "Digest x"] {
         // The broker says 100 when it wants to read on.
@@ -85,7 +85,7 @@ fn the_body_of_a_stranger_is_not_read_in_other_protocols_either() {
 #[test]
 fn whoever_guesses_too_much_waits_in_other_protocols_too() {
     let (_folder, file) = file_of_tokens(&format!("{TOKEN}\n"));
-    let broker = guarded(&file);
+    let broker = broker_with_tokens(&file);
     let client = broker.client();
     let guess = || {
         let (path, wrong) = ("/?Action=ListQueues&Version=2012-11-05", "Bearer wrong");
@@ -102,7 +102,7 @@ fn whoever_guesses_too_much_waits_in_other_protocols_too() {
 #[ignore = "needs curl; run by tests/run integration"]
 fn who_has_no_token_may_ask_nothing_but_whether_the_broker_runs() {
     let (_folder, file) = file_of_tokens(&format!("{TOKEN}\n"));
-    let broker = guarded(&file);
+    let broker = broker_with_tokens(&file);
     let client = broker.client();
     for path in ["/", "/livez", "/readyz", "/openapi.json"] {
         assert_eq!(client.send("GET", path, &[], b"").status, 200);
@@ -143,7 +143,7 @@ fn who_has_no_token_may_ask_nothing_but_whether_the_broker_runs() {
 #[test]
 fn the_commands_read_a_token_and_a_new_one_is_good_without_a_restart() {
     let (_folder, file) = file_of_tokens(TOKEN);
-    let broker = guarded(&file);
+    let broker = broker_with_tokens(&file);
     let list = |variable: &str, value: &str| {
         let command = cli("queue list").server(broker.url());
         command.env(variable, value).run()
@@ -177,7 +177,7 @@ fn a_file_without_a_good_token_is_refused_at_the_start() {
 fn a_node_alone_makes_the_token_that_it_wants() {
     let folder = TempDir::new().expect("a temporary folder");
     let file = folder.path().join("token");
-    let broker = guarded(&file);
+    let broker = broker_with_tokens(&file);
     let mode = fs::metadata(&file).expect("it is there").permissions();
     assert_eq!(mode.mode() & 0o777, 0o600);
     let token = fs::read_to_string(&file).expect("text");
@@ -199,7 +199,7 @@ fn browse(broker: &Broker, jar: &Path, path: &str, arguments: &[&str]) -> String
 #[ignore = "needs curl; run by tests/run integration"]
 fn a_browser_shows_its_token_once_and_the_session_ends_with_the_token() {
     let (folder, file) = file_of_tokens(TOKEN);
-    let broker = guarded(&file);
+    let broker = broker_with_tokens(&file);
     let jar = folder.path().join("jar");
     let bearer = format!("authorization: Bearer {TOKEN}");
     let begun = browse(&broker, &jar, "/v1/session", &["-X", "POST", "-H", &bearer]);

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use millrace_tests::{Broker, Client, Cluster, TestResponse, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{TOKEN, cli_stdout, file_of_tokens, get, guarded, refused, topic};
+use crate::scene::{TOKEN, broker_with_tokens, cli_stdout, file_of_tokens, get, refused, topic};
 
 const SECRET: &str = "a secret with spaces";
 
@@ -146,7 +146,7 @@ fn an_hmac_follows_its_configuration() {
 #[test]
 fn a_stranger_learns_nothing_and_a_token_is_no_signature() {
     let (_folder, tokens) = file_of_tokens(TOKEN);
-    let broker = guarded(&tokens);
+    let broker = broker_with_tokens(&tokens);
     let (client, bearer) = (broker.client(), format!("Bearer {TOKEN}"));
     let token = ("authorization", &*bearer);
     let webhook = json!({"webhook": {"scheme": "github", "secrets": [SECRET]}});

@@ -17,17 +17,19 @@ use crate::scene::{
 /// A sample is taken every ten seconds; a busy machine may be late.
 const SAMPLE_MAX: Duration = Duration::from_secs(30);
 
-/// The present figures of an object.
-fn look(client: &Client, object: &str) -> Value {
+/// Returns the current stats of an object.
+fn live_stats(client: &Client, object: &str) -> Value {
     let answer = client.read(&format!("/v1/live?watch={object}"));
     answer["objects"][object].clone()
 }
 
-/// The last value that the past has of a series.
-fn last(client: &Client, object: &str, series: &str) -> Option<u64> {
+/// Returns the last value of a series in the history.
+fn last_in_history(client: &Client, object: &str, series: &str) -> Option<u64> {
     let path = format!("/v1/history?object={object}&series={series}");
-    let past = client.read(&path);
-    let points = past["objects"][object][series].as_array().expect("points");
+    let history = client.read(&path);
+    let points = history["objects"][object][series]
+        .as_array()
+        .expect("points");
     points.iter().rev().find_map(Value::as_u64)
 }
 
@@ -40,6 +42,7 @@ fn totals_count_messages_in_and_out() {
     queue_with(&client, "work", &rule);
     topic(&client, "orders");
     subscribe(&client, "orders", "all", &json!({"to": {"queue": "work"}}));
+
     publish(&client, "orders", &json!(1));
     for number in 2..=5 {
         send(&client, "work", &json!(number));
@@ -48,7 +51,8 @@ fn totals_count_messages_in_and_out() {
     settle(&client, "work", "ack", &messages[..1], json!({})).expect(200);
     settle(&client, "work", "nack", &messages[1..], json!({})).expect(200);
     client.post("/v1/queues/work/purge", &json!({})).expect(200);
-    let work = look(&client, "queue:work");
+
+    let work = live_stats(&client, "queue:work");
     let expected = json!({
         "in": 5, "sent": 4, "delivered": 1, "sends": 4, "received": 2, "redelivered": 0, "acks": 1,
         "acked": 1, "dead_lettered": 1, "purged": 3, "ready": 0, "leased": 0,
@@ -56,10 +60,15 @@ fn totals_count_messages_in_and_out() {
     for (series, value) in expected.as_object().expect("an object") {
         assert_eq!(&work[series], value, "{series} of {work}");
     }
-    assert_eq!(look(&client, "queue:letters")["dead_letters"], 1);
-    assert_eq!(look(&client, "topic:orders")["published"], 1);
-    assert_eq!(look(&client, "queues")["in"], 6, "all queues together");
-    // What is live is in the catalogue, and the other way round.
+    assert_eq!(live_stats(&client, "queue:letters")["dead_letters"], 1);
+    assert_eq!(live_stats(&client, "topic:orders")["published"], 1);
+    assert_eq!(
+        live_stats(&client, "queues")["in"],
+        6,
+        "all queues together"
+    );
+
+    // The live stats have exactly the series that `/v1/series` lists.
     let series = client.read("/v1/series");
     let items = series["items"].as_array().expect("a list").iter();
     let items = items.filter(|item| item["object"] == "queue");
@@ -69,30 +78,37 @@ fn totals_count_messages_in_and_out() {
 }
 
 #[test]
-fn the_past_outlives_the_broker() {
+fn the_history_survives_a_restart() {
     let mut broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");
     (0..3).for_each(|number| drop(send(&client, "q", &json!(number))));
     eventually("a sample", SAMPLE_MAX, || {
-        last(&client, "queue:q", "in") == Some(3)
+        last_in_history(&client, "queue:q", "in") == Some(3)
     });
+
     broker.stop();
     assert!(broker.data().join("history").is_file());
     broker.restart();
+
     let client = broker.client();
-    assert_eq!(last(&client, "queue:q", "in"), Some(3));
-    assert_eq!(look(&client, "queue:q")["in"], 3, "totals are in the rows");
+    assert_eq!(last_in_history(&client, "queue:q", "in"), Some(3));
+    assert_eq!(
+        live_stats(&client, "queue:q")["in"],
+        3,
+        "totals are in the rows"
+    );
+
+    // A damaged history does not prevent a start.
     broker.stop();
-    // A damaged history is no reason not to start.
     std::fs::write(broker.data().join("history"), b"nonsense").expect("written");
     broker.restart();
     assert!(broker.log().contains("discarding unreadable history"));
-    assert_eq!(last(&broker.client(), "queue:q", "in"), None);
+    assert_eq!(last_in_history(&broker.client(), "queue:q", "in"), None);
 }
 
 #[test]
-fn a_new_leader_knows_the_past() {
+fn a_new_leader_has_the_history() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client(1);
     queue(&client, "q");
@@ -101,25 +117,28 @@ fn a_new_leader_knows_the_past() {
     for node in 1..=3 {
         let client = cluster.client(node);
         eventually("a sample", SAMPLE_MAX, || {
-            last(&client, "queue:q", "acked") == Some(5)
+            last_in_history(&client, "queue:q", "acked") == Some(5)
         });
     }
+
     let leader = cluster.wait("a leader", |cluster| cluster.leader(1));
     cluster.node(leader).kill();
     let next = cluster.wait("another leader", |cluster| {
         cluster.leader(1).filter(|next| *next != leader)
     });
+
     let client = cluster.client(next);
     let (in_all, acked) = (
-        last(&client, "queue:q", "in"),
-        last(&client, "queue:q", "acked"),
+        last_in_history(&client, "queue:q", "in"),
+        last_in_history(&client, "queue:q", "acked"),
     );
     assert_eq!((in_all, acked), (Some(5), Some(5)));
+
     eventually("a send", SAMPLE_MAX, || {
         let answer = client.call("POST", "/v1/queues/q/messages", &[], Some(b"6"));
         answer.is_ok_and(|answer| answer.status == 200)
     });
-    assert!(look(&client, "queue:q")["in"].as_u64() >= Some(6));
+    assert!(live_stats(&client, "queue:q")["in"].as_u64() >= Some(6));
 }
 
 #[test]
@@ -128,6 +147,7 @@ fn the_live_stream_sends_only_changes() {
     let client = broker.client();
     queue(&client, "q");
     queue(&client, "calm");
+
     let mut stream = TcpStream::connect(broker.address()).expect("a connection");
     let request = "GET /v1/live?watch=queue:q,queue:calm HTTP/1.0\r\nhost: localhost\r\n\
                    accept: text/event-stream\r\n\r\n";
@@ -139,11 +159,13 @@ fn the_live_stream_sends_only_changes() {
         let data = line.strip_prefix("data: ")?.to_owned();
         Some(serde_json::from_str::<Value>(&data).expect("JSON")["objects"].clone())
     });
+
     let first = samples.next().expect("a sample");
     assert_eq!(
         (&first["queue:q"]["ready"], &first["queue:calm"]["ready"]),
         (&json!(0), &json!(0))
     );
+
     send(&client, "q", &json!(1));
     let next = samples.next().expect("a sample");
     assert_eq!(
@@ -151,6 +173,7 @@ fn the_live_stream_sends_only_changes() {
         (&json!(1), None)
     );
     assert_eq!(next["queue:q"].get("acked"), None, "only what has changed");
+
     client.delete("/v1/queues/q").expect(204);
     assert_eq!(samples.next().expect("a sample"), json!({"queue:q": null}));
 }
@@ -163,8 +186,10 @@ fn a_diagnosis_names_the_reason_and_what_helps() {
         let answer = client.read(&format!("/v1/queues/{queue}/diagnosis"));
         answer["findings"].as_array().expect("findings").clone()
     };
+
     queue_with(&client, "small", &json!({"max_entries": 2}));
     assert_eq!(diagnose("small")[0]["code"], "empty");
+
     (0..2).for_each(|number| drop(send(&client, "small", &json!(number))));
     let full = &diagnose("small")[0];
     assert_eq!(
@@ -172,18 +197,21 @@ fn a_diagnosis_names_the_reason_and_what_helps() {
         (&json!("full"), &json!("bad"))
     );
     assert_eq!(full["evidence"]["ratio"], 1.0);
+
     for _ in 0..5 {
         let messages = receive(&client, "small", 2);
         settle(&client, "small", "nack", &messages, json!({})).expect(200);
     }
     let codes: Vec<_> = diagnose("small")
         .iter()
-        .map(|it| it["code"].clone())
+        .map(|finding| finding["code"].clone())
         .collect();
     assert_eq!(codes, ["full", "poison"]);
+
     let diagnose = cli("queue diagnose small").server(broker.url());
-    let told = diagnose.run().stdout;
-    assert!(told.starts_with("The queue is full"), "{told}");
+    let output = diagnose.run().stdout;
+    assert!(output.starts_with("The queue is full"), "{output}");
+
     client
         .get("/v1/queues/none/diagnosis")
         .refused(404, "queue_not_found");
@@ -194,6 +222,7 @@ fn a_slow_message_does_not_hide_a_later_one_that_keeps_failing() {
     let broker = Broker::start();
     let client = broker.client();
     queue_with(&client, "q", &json!({"visibility_seconds": 600}));
+
     send(&client, "q", &json!("slow"));
     assert_eq!(receive(&client, "q", 1).len(), 1);
     send(&client, "q", &json!("failing"));
@@ -201,6 +230,7 @@ fn a_slow_message_does_not_hide_a_later_one_that_keeps_failing() {
         let messages = receive(&client, "q", 1);
         settle(&client, "q", "nack", &messages, json!({"delay_seconds": 0})).expect(200);
     }
+
     let finding = &client.read("/v1/queues/q/diagnosis")["findings"][0];
     assert_eq!(finding["code"], "poison", "{finding}");
     assert_eq!(finding["evidence"]["messages"], 5);
@@ -224,6 +254,7 @@ fn the_backlog_of_a_slow_key_does_not_hide_a_failing_message() {
         let mut events = Vec::from_iter((0..backlog).map(|id| event(id, "slow")));
         events.push(event(backlog, "failing"));
         post_all(&client, "queues/q", None, events);
+
         assert_eq!(receive(&client, "q", 1)[0]["sequence"], 1);
         for delay in [0, 0, 0, 0, delay] {
             let messages = receive(&client, "q", 1);
@@ -236,6 +267,7 @@ fn the_backlog_of_a_slow_key_does_not_hide_a_failing_message() {
             )
             .expect(200);
         }
+
         let diagnosis = client.read("/v1/queues/q/diagnosis").to_string();
         assert_contains(
             &diagnosis,
@@ -250,6 +282,7 @@ fn an_invalid_history_query_is_refused() {
     let client = broker.client();
     queue(&client, "q");
     let many = |count: usize| vec!["queue:q"; count].join(",");
+
     for (path, status, code) in [
         (
             "history?object=queue:q&series=speed".to_owned(),
@@ -293,6 +326,7 @@ fn an_invalid_history_query_is_refused() {
     ] {
         client.get(&format!("/v1/{path}")).refused(status, code);
     }
+
     let long =
         client.read("/v1/history?object=queues&from=2026-01-01T00:00:00Z&to=2026-01-14T00:00:00Z");
     assert!(long["step_seconds"].as_u64() >= Some(1_800), "{long}");
@@ -307,6 +341,7 @@ fn prometheus_gets_the_series_of_single_objects() {
     }
     send(&client, "orders-eu", &json!(1));
     topic(&client, "t");
+
     let text = client
         .get("/metrics/objects?match=orders-*&limit=1")
         .with(200)
@@ -321,6 +356,7 @@ fn prometheus_gets_the_series_of_single_objects() {
         ],
     );
     assert!(!text.contains("orders-us") && !text.contains("other"));
+
     let topics = client.get("/metrics/objects?kind=topic").with(200).text();
     assert_contains(&topics, "millrace_topic_retained_events{topic=\"t\"} 0");
 }

@@ -12,7 +12,7 @@ use crate::{Client, TestResponse, awaited, eventually};
 
 pub use self::batches::{assert_in_key_order, consume, numbered, numbers, post_all};
 pub use self::brokers::{
-    TOKEN, audit, cli_stdout, file_of_tokens, guarded, refused, run, three_groups, words,
+    TOKEN, audit, broker_with_tokens, cli_stdout, file_of_tokens, refused, run, three_groups, words,
 };
 pub use self::plugins::{
     french, gate_text, jq, lazy_text, moody_text, orders, padded, rules, shipped, upload,

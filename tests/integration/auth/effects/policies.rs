@@ -75,30 +75,58 @@ fn a_queue_that_lets_a_topic_in_replaces_an_allow_but_not_a_deny() {
     ann.put(ROUTE, &to).refused(403, "forbidden");
 }
 
+/// Checks whether `user` can add a collaborator, and that `owner`'s access query agrees.
+fn assert_can_add(owner: &Caller, name: &str, user: &Caller, guest: &str, is_allowed: bool) {
+    let put = user.put(&format!("/v1/collaborators/{guest}"), &json!({}));
+    assert_eq!(
+        put.status < 300,
+        is_allowed,
+        "{name} {guest}: {}",
+        put.text()
+    );
+
+    let query = format!("action=collaborator:put&resource=collaborator/{guest}");
+    let access = owner.read(&format!("/v1/users/{name}/access?{query}"));
+    assert_eq!(access["allowed"], is_allowed, "{name} {guest}");
+}
+
 #[test]
 fn statements_name_collaborators_as_the_api_does() {
     let broker = Broker::start();
     let operator = Caller::operator(&broker);
     let shop = operator.new_account(SHOP, &json!({}));
-    let patterns = ["222222222222:*", "222222222222:eve", "*:eve", "*.eve"];
-    for (owner, home) in [(&operator, SHOP), (&shop, DEFAULT)] {
-        for (at, pattern) in patterns.iter().enumerate() {
-            let resource = format!("collaborator/{pattern}");
-            let but = [allow("*", "*"), deny("collaborator:*", &resource)];
-            let only = [allow("collaborator:*", &resource)];
-            for (statements, may_eve) in [(&but[..], false), (&only[..], true)] {
-                let name = format!("user-{at}-{may_eve}");
-                let user = owner.user(&name, statements);
-                let (eve, bob) = (format!("{BANK}:eve"), format!("{home}:bob"));
-                for (guest, may) in [(eve, may_eve), (bob, !may_eve)] {
-                    let put = user.put(&format!("/v1/collaborators/{guest}"), &json!({}));
-                    assert_eq!(put.status < 300, may, "{resource} {guest}: {}", put.text());
-                    let query = format!("action=collaborator:put&resource=collaborator/{guest}");
-                    let access = owner.read(&format!("/v1/users/{name}/access?{query}"));
-                    assert_eq!(access["allowed"], may, "{resource} {guest}");
-                }
-                user.get("/v1/collaborators").refused(403, "forbidden");
-            }
+
+    // Each pattern matches eve of the bank, and not bob of another account.
+    let all_except = |resource| vec![allow("*", "*"), deny("collaborator:*", resource)];
+    let nothing_except = |resource| vec![allow("collaborator:*", resource)];
+    // The user's name and statements, and whether it can add eve.
+    let cases = [
+        ("no-bank", all_except("collaborator/222222222222:*"), false),
+        (
+            "only-bank",
+            nothing_except("collaborator/222222222222:*"),
+            true,
+        ),
+        ("no-eve", all_except("collaborator/222222222222:eve"), false),
+        (
+            "only-eve",
+            nothing_except("collaborator/222222222222:eve"),
+            true,
+        ),
+        ("no-colon-eve", all_except("collaborator/*:eve"), false),
+        ("only-colon-eve", nothing_except("collaborator/*:eve"), true),
+        ("no-dot-eve", all_except("collaborator/*.eve"), false),
+        ("only-dot-eve", nothing_except("collaborator/*.eve"), true),
+    ];
+
+    for (owner, other_account) in [(&operator, SHOP), (&shop, DEFAULT)] {
+        let eve = format!("{BANK}:eve");
+        let bob = format!("{other_account}:bob");
+        for (name, statements, can_add_eve) in &cases {
+            let user = owner.user(name, statements);
+            assert_can_add(owner, name, &user, &eve, *can_add_eve);
+            assert_can_add(owner, name, &user, &bob, !can_add_eve);
+            user.get("/v1/collaborators").refused(403, "forbidden");
         }
     }
 }
@@ -120,14 +148,14 @@ fn a_deny_that_can_match_nothing_is_refused() {
         ("*", "collaborator/eve"),
         ("*:purge", "topic/t"),
     ] {
-        let void = policy(deny(action, resource));
-        let problem = operator.put("/v1/policies/p", &void);
+        let unmatchable = policy(deny(action, resource));
+        let problem = operator.put("/v1/policies/p", &unmatchable);
         let problem = problem.refused(400, "invalid_value");
         assert_eq!(
             problem["pointer"], "/statements/0/resources/0",
             "{resource}"
         );
-        let key = operator.post("/v1/users/ann/keys", &json!({ "restriction": void }));
+        let key = operator.post("/v1/users/ann/keys", &json!({ "restriction": unmatchable }));
         key.refused(400, "invalid_value");
     }
     let good = "* cluster queue/222222222222:* subscription/t* subscription/t/s account/12*";
@@ -141,8 +169,8 @@ fn a_deny_that_can_match_nothing_is_refused() {
         ("*", "queue:list"),
         ("*", "*:publish"),
     ] {
-        let void = json!({"effect": "deny", "principals": [principal], "actions": [action]});
-        let set = operator.put("/v1/queues/q/policy", &policy(void));
+        let unmatchable = json!({"effect": "deny", "principals": [principal], "actions": [action]});
+        let set = operator.put("/v1/queues/q/policy", &policy(unmatchable));
         set.refused(400, "invalid_value");
     }
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::SOON;
 use super::caller::{Caller, allow};
-use crate::scene::{TOKEN, file_of_tokens, guarded};
+use crate::scene::{TOKEN, broker_with_tokens, file_of_tokens};
 
 const KEPT: &str = "fedcba9876543210fedcba9876543210";
 
@@ -61,7 +61,7 @@ fn with_token(broker: &Broker, token: &str) -> Caller {
 #[test]
 fn the_streams_of_a_removed_operator_token_end_and_others_go_on() {
     let (_folder, file) = file_of_tokens(&format!("{TOKEN}\n{KEPT}\n"));
-    let broker = guarded(&file);
+    let broker = broker_with_tokens(&file);
     let operator = with_token(&broker, KEPT);
     for queue in ["empty", "full", "kept"] {
         operator.create(&format!("/v1/queues/{queue}"), &json!({}));

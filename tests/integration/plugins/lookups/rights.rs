@@ -4,12 +4,12 @@ use millrace_tests::{Broker, closed_address};
 use serde_json::json;
 
 use super::{PLAN_OF_CUSTOMER, ROUTE, create_route, put_customers, route, routed_plan, stage};
-use crate::scene::{TOKEN, create_token, file_of_tokens, guarded, publish};
+use crate::scene::{TOKEN, broker_with_tokens, create_token, file_of_tokens, publish};
 
 #[test]
 fn every_way_to_run_a_stage_needs_use_on_its_lookups() {
     let (_folder, tokens) = file_of_tokens(TOKEN);
-    let broker = guarded(&tokens);
+    let broker = broker_with_tokens(&tokens);
     let operator = broker.client().with_token(TOKEN);
     create_route(&operator);
     publish(&operator, "orders", &json!({"customer": "007"}));
@@ -63,7 +63,7 @@ fn every_way_to_run_a_stage_needs_use_on_its_lookups() {
 #[test]
 fn users_that_the_caller_may_not_see_are_only_counted() {
     let (_folder, tokens) = file_of_tokens(TOKEN);
-    let broker = guarded(&tokens);
+    let broker = broker_with_tokens(&tokens);
     let operator = broker.client().with_token(TOKEN);
     create_route(&operator);
 

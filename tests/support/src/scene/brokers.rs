@@ -25,7 +25,7 @@ pub fn audit(broker: &mut Broker) {
 }
 
 /// Starts a broker that requires one of the operator tokens in this file.
-pub fn guarded(tokens: &Path) -> Broker {
+pub fn broker_with_tokens(tokens: &Path) -> Broker {
     Broker::start_with_flags(&["--operator-tokens", tokens.to_str().expect("text")])
 }
 

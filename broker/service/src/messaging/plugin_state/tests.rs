@@ -21,6 +21,29 @@ async fn keys(memory: &StepMemory, prefix: &str) -> Vec<String> {
     entries.into_iter().map(|(key, _)| key).collect()
 }
 
+/// Ends an event on which the plugin succeeded, and returns its writes.
+fn keep_event(memory: &StepMemory) -> Writes {
+    memory.end(true)
+}
+
+/// Ends an event on which the plugin failed, which undoes its writes.
+fn discard_event(memory: &StepMemory) -> Writes {
+    memory.end(false)
+}
+
+/// Returns the empty state of a step in which a second version runs as a shadow.
+fn step_with_shadow() -> StepMemory {
+    StepMemory {
+        copy: Some(Arc::new(StepMemory::empty().copied())),
+        ..StepMemory::empty()
+    }
+}
+
+/// Returns the shadow's private view of a step's state.
+fn shadow_state(step: &StepMemory) -> &StepMemory {
+    step.copy.as_ref().expect("the step has a shadow")
+}
+
 #[tokio::test]
 async fn an_event_sees_those_before_it_and_leaves_nothing_when_it_fails() {
     let memory = StepMemory::empty();
@@ -29,13 +52,17 @@ async fn an_event_sees_those_before_it_and_leaves_nothing_when_it_fails() {
     put(&memory, "a2", Some(value("y", Some(8)))).await;
     put(&memory, "b", Some(value("z", None))).await;
     put(&memory, "b", None).await;
-    assert_eq!(memory.end(true).values.len(), 3);
+    assert_eq!(keep_event(&memory).values.len(), 3);
+
+    // The second event sees the writes of the first, makes its own, and fails.
     memory.begin(Timestamp(7));
     assert_eq!(keys(&memory, "a").await, ["a1", "a2"]);
     put(&memory, "a1", None).await;
     put(&memory, "c", Some(value("x", None))).await;
     assert_eq!(keys(&memory, "").await, ["a2", "c"]);
-    assert_eq!(memory.end(false), Writes::default());
+    assert_eq!(discard_event(&memory), Writes::default());
+
+    // The third sees only the writes of the first.
     memory.begin(Timestamp(8));
     assert_eq!(keys(&memory, "").await, ["a1"], "a2 has expired");
     let found = memory.get(vec!["a2".to_owned(), "a1".to_owned()]).await;
@@ -49,8 +76,9 @@ async fn a_scan_skips_uncommitted_deletions_in_bounded_steps() {
         memory.begin(Timestamp(0));
         let last = (number == 2_499).then(|| value("x", None));
         put(&memory, &format!("{number:04}"), last).await;
-        memory.end(true);
+        keep_event(&memory);
     }
+
     let skipped = memory.scan(String::new(), None, 10).await;
     assert_eq!(skipped, Ok(Scanned::Skipped("1999".to_owned())));
     let found = memory.scan(String::new(), Some("1999".to_owned()), 10);
@@ -60,22 +88,21 @@ async fn a_scan_skips_uncommitted_deletions_in_bounded_steps() {
 
 #[tokio::test]
 async fn a_trial_version_keeps_its_own_changes() {
-    let tried = || StepMemory {
-        copy: Some(Arc::new(StepMemory::empty().copied())),
-        ..StepMemory::empty()
-    };
-    let first = tried();
-    let copy = first.copy.as_ref().expect("a copy");
+    // The shadow writes "a" for event 1, and "b" for event 2.
+    let first_step = step_with_shadow();
+    let shadow = shadow_state(&first_step);
     for (sequence, key) in [(1, "a"), (2, "b")] {
-        copy.changes.lock().save(sequence);
-        put(copy, key, Some(value("x", None))).await;
-        assert_eq!(copy.end(true).values.len(), 1);
+        shadow.changes.lock().save(sequence);
+        put(shadow, key, Some(value("x", None))).await;
+        assert_eq!(keep_event(shadow).values.len(), 1);
     }
-    assert_eq!(keys(&first, "").await, [""; 0], "the present version");
-    let next = tried();
-    next.resume_canary(first.take_canary_changes(2).expect("changes"));
-    assert_eq!(keys(next.copy.as_ref().expect("a copy"), "").await, ["a"]);
-    assert_eq!(keys(copy, "").await, [""; 0]);
+    assert_eq!(keys(&first_step, "").await, [""; 0], "the current version");
+
+    // The next step begins with event 2 again, so it takes over only the write of event 1.
+    let next_step = step_with_shadow();
+    next_step.resume_canary(first_step.take_canary_changes(2).expect("changes"));
+    assert_eq!(keys(shadow_state(&next_step), "").await, ["a"]);
+    assert_eq!(keys(shadow, "").await, [""; 0]);
 }
 
 #[tokio::test]
