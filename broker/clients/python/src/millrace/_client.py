@@ -20,7 +20,6 @@ from ._json import Decoder, Encoder, encode
 from ._leases import Leases, cut
 from ._log import warn_of
 from ._options import Seconds, checks_options, to_seconds, whole_seconds
-from ._pool import Options
 from ._producer import Report
 from ._receive import Receive
 from ._scope import EarlierSends, own, own_settlement
@@ -29,6 +28,7 @@ from ._tls import Tls
 from ._tracing import start_send
 from ._transport import Retries, Settings
 from ._worker import Worker
+from ._worker_options import Options
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack

@@ -60,7 +60,7 @@ class Call:
     # All its messages, in the order of their arrival.
     jobs: list[Job] = field(default_factory=list)
     # Set once the batch is narrowed down, with the messages that the handler has now.
-    narrowing: Narrowing | None = None
+    narrowing: Narrowing[Job] | None = None
     part: list[Job] | None = None
     # The messages without a verdict, by their receipts.
     held: dict[str, Job] = field(default_factory=dict)

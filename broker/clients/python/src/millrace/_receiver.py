@@ -4,17 +4,21 @@ import asyncio
 import enum
 import math
 import uuid
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import Any, Protocol
 
 from ._connections import Progress
 from ._errors import Error
-from ._leases import POLL_AGE_MIN
+from ._events import Message
+from ._jobs import Call
+from ._leases import POLL_AGE_MIN, Leases
 from ._log import log, warn, warn_of
 from ._loop import monotonic, wait_for
+from ._settler import Settler
+from ._slowdown import Slowdown
+from ._tasks import Tasks
 from ._transport import Retries, Transport, backoff
-
-if TYPE_CHECKING:
-    from ._pool import Pool
+from ._worker_options import Options
 
 POLL_SECONDS_MAX = 20
 # Between the starts of two long polls that return nothing.
@@ -31,10 +35,35 @@ class Activity(enum.Enum):
     ENDED = "it has returned"
 
 
+class ReceivingPool(Protocol):
+    """What a receiver needs of the `Pool` that owns it."""
+
+    options: Options
+    calls: list[Call]
+    is_paused: bool
+    tasks: Tasks
+    leases: Leases
+    settler: Settler
+    slowdown: Slowdown
+
+    @property
+    def is_stopping(self) -> bool: ...
+
+    def stop(self) -> None: ...
+
+    def room(self) -> int: ...
+
+    def batch_wait_left(self) -> float: ...
+
+    def close_batch(self) -> None: ...
+
+    def take(self, messages: Sequence[Message], leased_at: float) -> None: ...
+
+
 class Receiver:
     """Lives on the I/O thread."""
 
-    def __init__(self, pool: "Pool", transport: Transport) -> None:
+    def __init__(self, pool: ReceivingPool, transport: Transport) -> None:
         self.activity = Activity.READY
         self.poll = Progress()
         self.wake = asyncio.Event()

@@ -13,9 +13,10 @@ from ._future import Future
 from ._handlers import Callbacks, Handlers
 from ._jobs import Counts
 from ._loop import Loop, is_green, running_loop
-from ._pool import Options, Pool
+from ._pool import Pool
 from ._runtime import Runtime
 from ._session import Sessions
+from ._worker_options import Options
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 # Undoes the signal handlers of the worker that runs on the main thread.
