@@ -3,6 +3,16 @@
 //! A change is validated and authorized here against a fresh catalog, and is then committed as a
 //! command. The state machine checks the command's precondition again, so a conditional change
 //! cannot overwrite a concurrent one.
+//!
+//! The files fall into four groups:
+//!
+//! - `resource` implements list, get, put and delete once. `queues`, `topics`, `schedules`,
+//!   `links`, `users` and `accounts` add the rules of their kinds.
+//! - `subscriptions`, `plugins` and `lookups` have their own operations. `deployable` gives a
+//!   subscription and a topic's admission one interface, and `versions` lists their versions.
+//! - `pipeline`, `candidate`, `phase`, `timers` and `effects` check a write before it is committed.
+//! - `moves` and `ties` move resources between groups, and `close` and `detach` help to delete a
+//!   queue.
 
 mod accounts;
 pub(crate) mod candidate;

@@ -5,6 +5,19 @@
 //! - A retry with an idempotency key gets the first attempt's results, even if the request would be
 //!   refused now.
 //! - Leased messages that cannot be handed to the client are returned to their queue.
+//!
+//! The files follow an event, and each adds its methods to [`Messaging`]:
+//!
+//! - Intake: `publish` routes events through a topic, and `send` stores them in one queue. Both use
+//!   `event` for its checks, and `retries` for idempotency keys. `webhook`, `split`, `ordered`,
+//!   `transactions`, `feed`, `link` and `import` are the other ways in.
+//! - Planning: `partitions` and `cross_group` place the deliveries of a plan. `replan` plans stored
+//!   events again, and `plugin_state` gives a stateful plugin its state.
+//! - Consumption: `receive` and `stream` lease messages, `attempt` lets a receive be repeated, and
+//!   `settle` ends the leases.
+//! - Inspection: `peek`, `retained` and `exits` read stored data. `search` filters it with `scan`.
+//! - Repair: `dead_letters`, `repair`, `parked`, `rewind` and `retry_now` send messages again or
+//!   delete them, and `erase` removes events with everything that was made from them.
 
 pub(crate) mod attempt;
 pub(crate) mod cross_group;

@@ -1,4 +1,11 @@
 //! Monitoring: stats, node reports, diagnoses, explanations, plugin logs and alarms.
+//!
+//! - Stats: `reports` collects them from all nodes, and `history` serves them. `survey` reads those
+//!   of a whole account in one pass, for `ranking` and the diagnosis.
+//! - Problems: `alarms` evaluates users' rules on the stats, and `diagnosis` applies built-in ones.
+//!   `field_changes` and `retention` supply further facts.
+//! - One event: `explain` builds its `explanation`, with `timeline` and `follow` for its messages.
+//! - Recent activity of all nodes: `plugin_log`, `push_attempts`, `webhook_refusals` and `links`.
 
 pub(crate) mod alarms;
 pub(crate) mod diagnosis;

@@ -1,4 +1,9 @@
 //! Authentication of user tokens, and authorization of requests against policies.
+//!
+//! `evaluation` decides a request from the policies in a catalog. `lease` bounds how stale the
+//! node's copy of that catalog may be, and `revocation` ends waiting requests that lose their
+//! rights. `signer` handles access keys. `delivery`, `links` and `visibility` apply the policies to
+//! destinations, links and lists.
 
 mod delivery;
 mod evaluation;

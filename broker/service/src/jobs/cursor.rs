@@ -1,4 +1,9 @@
 //! Cursors and replays of subscriptions that read their topic's retained events.
+//!
+//! `run` drives each cursor in steps, which `pace` keeps short. `step` plans the next events,
+//! `timers` fires the timers between them, and `draft` collects the plans into one command. During
+//! a change, `sides` keeps each event on its side, and `scoring` reports to the guard. `state`
+//! reads and edits a plugin's state, and `migrate` builds that of the next plugin.
 
 mod draft;
 mod migrate;

@@ -1,4 +1,8 @@
 //! The local operations of links.
+//!
+//! The `link` crate talks to the remote side, and calls these. An outbound link reads its `buffer`,
+//! and the other cluster accepts the batches in `target`; `gap` finds the events that it lacks. An
+//! inbound link stores its messages with `pulled`. `letters` redrives the dead letters of links.
 
 mod buffer;
 mod gap;

@@ -1,4 +1,11 @@
 //! Publishes events to a topic: check, plan, commit.
+//!
+//! `commit` drives these steps. `admit` applies the topic's checks, `retry` decides whether a
+//! failed attempt is planned again, and `results` builds the response, from which `redact` removes
+//! names. `repeat` finds the results of an earlier request with the same idempotency key.
+//!
+//! While a change is on trial, `trial` draws each event's side. `comparison` runs the other side in
+//! the background, and `scoring` records the `outcome` of both for the guard.
 
 mod admit;
 mod commit;

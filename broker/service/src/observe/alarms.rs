@@ -1,4 +1,8 @@
 //! Alarms: their configuration, and test runs against the history.
+//!
+//! `evaluate` runs at the end of each period. `view` selects an alarm's objects and reads their
+//! series, within the limits of `shares`. `rule` decides whether it fires, and `changes` finds the
+//! transitions to record. `states` reads the results, and `notifiers` serves the notifications.
 
 mod changes;
 mod evaluate;

@@ -1,5 +1,8 @@
 //! Diagnoses why a queue grows or is stuck: collects the facts for the rules in `findings`.
 //! `attention` ranks these findings, and those of all other resources, for a whole account.
+//!
+//! `throughput`, `most_received` and `letter_origins` collect facts. Each other file has the
+//! findings for one subject, such as `subscriptions`, `links` or `nodes`.
 
 mod admission;
 mod alarms;

@@ -1,4 +1,8 @@
 //! Lists, promotes, rolls back and closes changes of routing.
+//!
+//! `open` starts a change, unless `reviewed` finds its verdict outdated. `deployments` does the
+//! same jobs for one subscription or admission, with the settings in `terms`. `queues` reports what
+//! a rollback does not restore.
 
 pub(crate) mod deployments;
 pub(crate) mod open;

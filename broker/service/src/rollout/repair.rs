@@ -7,6 +7,11 @@
 //! client can resume a redo on any node, and a repeat changes nothing.
 //!
 //! A `resend` selects other events, and plans, places and records their messages in the same way.
+//!
+//! A redo runs in steps (`step`), each from a `position` that the client carries. `scope` and
+//! `range` say which mistakes and events it covers, and `access` what the caller may correct. A
+//! step reads a `page` of events, and plans them under past routings (`routings`) and the present
+//! one (`today`). `order` and `room` hold corrections to FIFO order and to the limits of queues.
 
 mod access;
 mod admission;

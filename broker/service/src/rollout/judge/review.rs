@@ -1,4 +1,7 @@
 //! Judges a planned change: its rollout, objections and warnings. Clients only show the verdict.
+//!
+//! `subject` collects the facts, and `choice` picks the rollout. `objections`, `mixed` and `queues`
+//! find the risks, and `way_back` checks a rollback or revert against later changes.
 
 mod choice;
 mod mixed;
