@@ -103,11 +103,43 @@ pub(super) struct StoredResource {
     pub(super) tag: String,
     pub(super) updated_at: Option<String>,
     pub(super) membership: Option<Membership>,
-    /// The change of a `lookup push` that has it on trial. It is then no `membership`.
-    pub(super) running_push: Option<u64>,
+    pub(super) origin: ChangeOrigin,
+}
+
+/// What made the last change of a stored resource's routing.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ChangeOrigin {
+    /// Anything that the plan need not tell from an apply, including a promoted `lookup push`.
+    Ordinary,
+    /// A `lookup push`, whose change with this number is still on trial.
+    RunningLookupPush(u64),
+    /// A `lookup push` that was rolled back.
+    RolledBackLookupPush,
 }
 
 impl StoredResource {
+    /// Records that a `lookup push` made the last change. A plan treats `membership` as the result
+    /// of the last apply, so the trial or rollback is removed from there.
+    pub(super) fn attribute_to_lookup_push(&mut self) {
+        let Some(member) = &mut self.membership else {
+            return;
+        };
+
+        match member.state {
+            ChangeState::Running => {
+                self.origin = ChangeOrigin::RunningLookupPush(member.number);
+                self.membership = None;
+            }
+            // The rollback restored what the project had applied. Unless that counts as promoted,
+            // the plan would report the file as rolled back.
+            ChangeState::RolledBack => {
+                self.origin = ChangeOrigin::RolledBackLookupPush;
+                member.state = ChangeState::Promoted;
+            }
+            ChangeState::Promoted => {}
+        }
+    }
+
     /// Returns the record, if the resource belongs to `project`.
     pub(super) fn record_of(&self, project: &str) -> Option<&LastApplied> {
         self.record
@@ -283,9 +315,9 @@ impl Item {
 
     /// Blocks a write that would end the trial of a pushed table.
     pub(super) fn await_push(&mut self) {
-        let running_push = self.current.as_ref().and_then(|stored| stored.running_push);
+        let origin = self.current.as_ref().map(|stored| stored.origin);
         let is_written = self.action != Action::Keep || self.put.is_some();
-        if let Some(number) = running_push
+        if let Some(ChangeOrigin::RunningLookupPush(number)) = origin
             && is_written
             && self.blockers.is_empty()
         {

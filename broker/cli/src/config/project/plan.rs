@@ -98,7 +98,7 @@ pub(super) async fn make(
     };
     for item in &mut plan.items {
         item.await_push();
-        planner.state.await_running_pushes(project, item);
+        planner.state.await_running_lookup_pushes(project, item);
     }
 
     if planner.state.has_changes {

@@ -38,7 +38,7 @@ impl BrokerState {
     }
 
     /// Blocks a write that would pin the version which a push on trial is about to replace.
-    pub(super) fn await_running_pushes(&self, project: &Project, item: &mut Item) {
+    pub(super) fn await_running_lookup_pushes(&self, project: &Project, item: &mut Item) {
         let Some(resource) = project.resources.get(&item.key) else {
             return;
         };
@@ -47,9 +47,10 @@ impl BrokerState {
         }
 
         let account = item.key.account.as_deref();
-        let number = pins::external(&resource.body)
-            .into_iter()
-            .find_map(|name| self.running_pushes.get(&Key::new(account, LOOKUPS, name)));
+        let number = pins::external(&resource.body).into_iter().find_map(|name| {
+            self.running_lookup_pushes
+                .get(&Key::new(account, LOOKUPS, name))
+        });
         if let Some(number) = number {
             let detail =
                 format!("change {number}, of a lookup, must first be promoted or rolled back");

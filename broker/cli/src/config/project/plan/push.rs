@@ -43,7 +43,7 @@ pub(in crate::config::project) async fn make(
     let mut project = Project::of_push(name);
     let lookup = lookups::show(client, name).await?;
     let lookup = lookup.with_context(|| format!("lookup {name} does not exist"))?;
-    let mut state = BrokerState::read_for_push(client, &project, &lookup).await?;
+    let mut state = BrokerState::read_for_lookup_push(client, &project, &lookup).await?;
 
     let mut items = moved_users(&state, &lookup, version)?;
     let resumed = earlier_push(client, &items, name, version).await?;

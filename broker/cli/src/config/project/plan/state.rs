@@ -15,7 +15,7 @@ use crate::config::listing::{self, ACCOUNTS, RESOURCE_POLICIES, SUBSCRIPTIONS, T
 use crate::config::project::changes::status::ChangeStatus;
 use crate::config::project::file::{Definition, Project};
 use crate::config::project::in_force::user_key;
-use crate::config::project::item::StoredResource;
+use crate::config::project::item::{ChangeOrigin, StoredResource};
 use crate::config::project::pins::{self, EXTERNAL, LOOKUPS};
 use crate::config::project::record::LastApplied;
 use crate::config::project::unit::{self, ChangeState, Membership};
@@ -49,8 +49,8 @@ pub(super) struct BrokerState {
     pub(super) unversioned: BTreeMap<Key, Value>,
     /// The lookups that the file uses, if the broker has them.
     pub(super) lookups: BTreeMap<Key, Lookup>,
-    /// For each of them that a push has on trial, the number of that change.
-    pub(super) running_pushes: BTreeMap<Key, u64>,
+    /// For each of them that a `lookup push` has on trial, the number of that change.
+    pub(super) running_lookup_pushes: BTreeMap<Key, u64>,
     /// The project's resources whose last applied routing a kept change has rolled back.
     pub(super) rollbacks: BTreeMap<Key, Rollback>,
     /// The project's components and lookups that the broker lacks.
@@ -104,8 +104,8 @@ impl BrokerState {
             bail!("the file uses lookups, which need format 6: upgrade the cluster");
         }
         state.load_lookups(client, project).await?;
-        state.find_running_pushes(client).await?;
-        state.set_pushes_apart(client, project).await?;
+        state.find_running_lookup_pushes(client).await?;
+        state.find_change_origins(client, project).await?;
         state.mask_external_pins(project);
         state.accept_other_jq_versions(project);
         if state.has_changes {
@@ -114,9 +114,9 @@ impl BrokerState {
         Ok(state)
     }
 
-    /// Reads the state for a push. A nightly job may have rights on only the users of its lookup,
-    /// so those that it cannot list are read one by one.
-    pub(super) async fn read_for_push(
+    /// Reads the state for `lookup push --deploy`. A nightly job may have rights on only the topics
+    /// and subscriptions that pin its lookup, so those that it cannot list are read one by one.
+    pub(super) async fn read_for_lookup_push(
         client: &mut Client,
         project: &Project,
         lookup: &Lookup,
@@ -126,8 +126,8 @@ impl BrokerState {
             state => state?,
         };
 
-        for user in &lookup.users {
-            for key in [user_key(None, user), Key::new(None, TOPICS, &user.topic)] {
+        for stage in &lookup.users {
+            for key in [user_key(None, stage), Key::new(None, TOPICS, &stage.topic)] {
                 if state.resources.contains_key(&key) {
                     continue;
                 }
@@ -149,7 +149,7 @@ impl BrokerState {
             unmasked: BTreeMap::new(),
             unversioned: BTreeMap::new(),
             lookups: BTreeMap::new(),
-            running_pushes: BTreeMap::new(),
+            running_lookup_pushes: BTreeMap::new(),
             rollbacks: BTreeMap::new(),
             stored_secrets: Vec::new(),
             missing: Vec::new(),
@@ -157,28 +157,28 @@ impl BrokerState {
         }
     }
 
-    /// Returns the lookup of this name in the account of `user`.
-    pub(super) fn lookup(&self, user: &Key, name: &str) -> Option<&Lookup> {
+    /// Returns the lookup of this name in the account of `resource`.
+    pub(super) fn lookup(&self, resource: &Key, name: &str) -> Option<&Lookup> {
         self.lookups
-            .get(&Key::new(user.account.as_deref(), LOOKUPS, name))
+            .get(&Key::new(resource.account.as_deref(), LOOKUPS, name))
     }
 
     /// Loads the lookups that the file uses, and finds the versions to upload.
     async fn load_lookups(&mut self, client: &mut Client, project: &Project) -> Result<()> {
         let mut checked_pins = BTreeSet::new();
-        for (user, body) in project.bodies() {
+        for (resource, body) in project.bodies() {
             for (name, version) in pins::of(body) {
-                if !checked_pins.insert((&user.account, name, version)) {
+                if !checked_pins.insert((&resource.account, name, version)) {
                     continue;
                 }
-                let key = Key::new(user.account.as_deref(), LOOKUPS, name);
+                let key = Key::new(resource.account.as_deref(), LOOKUPS, name);
                 let show = async |client: &mut Client| lookups::show(client, name).await;
-                let lookup = in_account(client, user.account.as_ref(), show).await;
-                let lookup = lookup.with_context(|| format!("{user}: {key}"))?;
+                let lookup = in_account(client, resource.account.as_ref(), show).await;
+                let lookup = lookup.with_context(|| format!("{resource}: {key}"))?;
                 if lookup.is_none() && version == EXTERNAL {
                     bail!(
-                        "{user} uses the {key}, which neither the file nor the broker has: define \
-                         it under `lookups`, or store it with `millrace lookup push`"
+                        "{resource} uses the {key}, which neither the file nor the broker has: \
+                         define it under `lookups`, or store it with `millrace lookup push`"
                     );
                 }
 
@@ -221,27 +221,28 @@ impl BrokerState {
         Ok(())
     }
 
-    async fn find_running_pushes(&mut self, client: &mut Client) -> Result<()> {
+    /// Finds the lookups that a `lookup push` has on trial.
+    async fn find_running_lookup_pushes(&mut self, client: &mut Client) -> Result<()> {
         for (key, lookup) in &self.lookups {
-            let on_trial = lookup.users.iter().filter(|user| user.role == "trial");
-            let changes = BTreeSet::from_iter(on_trial.filter_map(|user| {
+            let on_trial = lookup.users.iter().filter(|stage| stage.role == "trial");
+            let changes = BTreeSet::from_iter(on_trial.filter_map(|stage| {
                 let stored = self
                     .resources
-                    .get(&user_key(key.account.as_deref(), user))?;
+                    .get(&user_key(key.account.as_deref(), stage))?;
                 Some(stored.membership.as_ref()?.number)
             }));
 
             for number in changes {
-                if is_push(client, key.account.as_ref(), number).await? {
-                    self.running_pushes.insert(key.clone(), number);
+                if is_lookup_push(client, key.account.as_ref(), number).await? {
+                    self.running_lookup_pushes.insert(key.clone(), number);
                 }
             }
         }
         Ok(())
     }
 
-    /// Keeps the trial or rollback of a `lookup push` from being taken for the project's own.
-    async fn set_pushes_apart(&mut self, client: &mut Client, project: &Project) -> Result<()> {
+    /// Finds the resources whose trial or rollback comes from a `lookup push`, and not an apply.
+    async fn find_change_origins(&mut self, client: &mut Client, project: &Project) -> Result<()> {
         let mut is_push_by_change = BTreeMap::new();
         for (key, stored) in &mut self.resources {
             let is_in_project =
@@ -250,25 +251,17 @@ impl BrokerState {
             if project.pushed_lookup.is_some() || !is_in_project || !has_pins {
                 continue;
             }
-            let Some(member) = &mut stored.membership else {
+            let Some(member) = &stored.membership else {
                 continue;
             };
 
             let change = (&key.account, member.number);
             if member.state != ChangeState::Promoted && !is_push_by_change.contains_key(&change) {
-                let status = is_push(client, key.account.as_ref(), member.number).await?;
-                is_push_by_change.insert(change, status);
+                let is_push = is_lookup_push(client, key.account.as_ref(), member.number).await?;
+                is_push_by_change.insert(change, is_push);
             }
-            if is_push_by_change.get(&change) != Some(&true) {
-                continue;
-            }
-
-            if member.state == ChangeState::Running {
-                stored.running_push = Some(member.number);
-                stored.membership = None;
-            } else {
-                // The routing is as the project has left it.
-                member.state = ChangeState::Promoted;
+            if is_push_by_change.get(&change) == Some(&true) {
+                stored.attribute_to_lookup_push();
             }
         }
         Ok(())
@@ -366,7 +359,7 @@ impl BrokerState {
             tag: format!("\"{}\"", metadata.version),
             updated_at: metadata.updated_at,
             membership,
-            running_push: None,
+            origin: ChangeOrigin::Ordinary,
         };
         self.resources.insert(key, stored);
         Ok(())
@@ -468,7 +461,11 @@ fn parent_of(key: &Key) -> Option<Key> {
 }
 
 /// Returns whether the change with this number was opened by `lookup push`.
-async fn is_push(client: &mut Client, account: Option<&String>, number: u64) -> Result<bool> {
+async fn is_lookup_push(
+    client: &mut Client,
+    account: Option<&String>,
+    number: u64,
+) -> Result<bool> {
     let get =
         async |client: &mut Client| client.get_as::<ChangeStatus>(unit::endpoint(number)).await;
     match in_account(client, account, get).await {
