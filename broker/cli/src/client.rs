@@ -3,6 +3,11 @@
 //!
 //! A client keeps one connection open, and fails over to another node only if that cannot apply a
 //! request twice. May use `output` and `failure`.
+//!
+//! `args`, `profile` and `servers` select the broker, and `connection` and `failover` reach it. A
+//! request is an `endpoint` with a `payload`, and `response` has the typed results. `job`, `steps`
+//! and `repair` follow long operations. `local` and `process` provide a broker in this process or a
+//! child.
 
 pub mod address;
 mod args;

@@ -4,6 +4,11 @@
 //! Configurations stay generic JSON here, because they are compared and written back with settings
 //! that this version may not know. The broker supplies defaults and validation through dry runs.
 //! May use `catalog` and `messaging`.
+//!
+//! `listing` reads a broker's configuration, and `export` prints it as a `document`. To apply one,
+//! `overwrite` computes the writes (`change`), `dry_run` checks them, and `apply` sends them, in
+//! `rounds` if they depend on each other. `project` plans its writes differently, and shares `key`,
+//! `fields` and `difference`.
 
 mod apply;
 mod change;

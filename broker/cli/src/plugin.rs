@@ -2,6 +2,10 @@
 //! their state.
 //!
 //! The other subcommands are in `authoring` and `rollout`, which it may use.
+//!
+//! `remote` manages the versions in a broker, and `logs` and `state` inspect running ones. `trial`
+//! runs a version on events, `testing` runs a project's tests in a `temporary` broker, and `cost`
+//! prints what the calls cost.
 
 mod cost;
 mod inline_lookups;

@@ -1,12 +1,12 @@
 //! Authentication, authorization and the audit log, with keys and resource policies.
 //!
-//! A credential becomes a [`Principal`] in `access`, or in `logins` if it is a certificate or an
+//! A credential becomes a principal in `access`, or in `logins` if it is a certificate or an
 //! identity provider's token. Every operation then asks `access` whether the policies allow it, and
 //! `redact` removes from its response what the caller may not see.
 //!
 //! `users`, `accounts` and `resource_policies` manage who has which rights, and `cloud_policies`
 //! converts the policies of AWS and Tencent Cloud. `changes` commits a write of the catalog in a
-//! principal's name, and `audit` reads the resulting log.
+//! principal's name, and `audit` keeps the log of such writes.
 
 pub(crate) mod access;
 pub(crate) mod accounts;

@@ -2,6 +2,11 @@
 //!
 //! The broker diagnoses its own resources. The CLI adds the checks that need a view from
 //! outside, such as clock offsets, or that older releases lack.
+//!
+//! `broker` fetches the broker's diagnosis, or `older` makes one for releases without it.
+//! `cluster`, `node`, `placement` and `plugins` add their checks, and all return the types of
+//! `finding`. `bundle` writes a file for support, from a `snapshot` of responses that `redact` has
+//! cleaned.
 
 mod broker;
 mod bundle;

@@ -1,4 +1,7 @@
 //! `millrace queue`: manages queues, and inspects the events in them.
+//!
+//! `config`, `kind` and `push` define the options of a queue. The other files implement
+//! subcommands.
 
 mod config;
 pub(super) mod dead_letters;

@@ -2,6 +2,10 @@
 //!
 //! Files with the same rows give the same [`Table`], however they were saved. A file that could
 //! mean two tables is refused.
+//!
+//! `file` recognizes the format, and `csv` or `json` parses it. `types` converts the cells,
+//! `ranges` the address ranges, and `rows` collects and validates the result. `shape` describes its
+//! columns, and `doubts` finds likely mistakes.
 
 mod csv;
 mod doubts;

@@ -1,4 +1,9 @@
 //! `millrace changes`, `promote`, `rollback` and `redo`, which work on whole changes.
+//!
+//! `status` describes a change. For a command without a number, `candidates` lists the changes that
+//! it can take, `latest` chooses one for `promote` and `rollback`, and `newer_edits` checks for
+//! later edits. After a rollback, `kept_queues` and `restored` report what has stayed and what went
+//! back. `redo` runs the steps of a redo.
 
 mod candidates;
 pub(super) mod history;

@@ -1,4 +1,9 @@
 //! Reads a project file, and checks all that can be checked without a broker.
+//!
+//! `survey` checks the raw document, `references` resolves its variables and files, and `shorthand`
+//! expands its short forms to those of the API. `lookups`, `rollout` and `cases` read their
+//! sections. `secrets` and `included` keep confidential values out of plans. `stand_ins` and
+//! `test_lookups` supply what a test needs beyond the file.
 
 mod cases;
 mod included;
