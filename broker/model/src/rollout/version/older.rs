@@ -33,7 +33,7 @@ impl Versions {
             let before = (!versions.is_empty()).then_some(versions.baseline);
             let routing = since(history, place + 1, history[place].pipeline.clone());
             versions.select(routing, history[place].canary.as_ref(), has_timers);
-            versions.describe(&mut history[place], before);
+            versions.record_in(&mut history[place], before);
         }
         versions.select(baseline, canary, has_timers);
         versions.assign_unnumbered_timers();
