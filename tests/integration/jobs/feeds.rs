@@ -10,13 +10,13 @@ use std::io::{self, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Endpoint, assert_contains, awaited};
+use millrace_tests::{Broker, Client, Endpoint, assert_contains, awaited, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::scene::{
-    assert_in_key_order, audit, await_counter, consume, counter, numbered, numbers, post_all,
-    queue_with, receive, send, subscribe, topic,
+    BANK, assert_in_key_order, audit, await_counter, consume, counter, jq, numbered, numbers,
+    post_all, queue_with, receive, send, subscribe, topic,
 };
 
 const SOON: Duration = Duration::from_secs(30);
@@ -178,10 +178,91 @@ fn a_relay_waits_for_a_full_topic_without_losing_attempts() {
     );
 
     post_all(&client, "queues/relay", None, (0..12).map(numbered));
-    assert_contains(&await_outage(&client, "relay"), "queue_full");
+    assert_contains(
+        &await_outage(&client, "relay"),
+        "queue_full in queue out, behind topic fed",
+    );
 
     assert_eq!(numbers(&consume(&client, "out", 12)), Vec::from_iter(0..12));
     assert_eq!(counter(&client, "dead", "ready"), 0);
+}
+
+#[test]
+fn a_relay_passes_a_run_of_refused_events_in_order_of_each_key() {
+    let broker = broker();
+    let client = broker.client();
+    fed_topic(
+        &client,
+        &json!({"schema": {"minimum": 160}}),
+        &json!({"kind": "fifo"}),
+    );
+    queue_with(&client, "dead", &json!({"kind": "fifo"}));
+    let dead_letter = json!({"queue": "dead", "max_receives": 1});
+    let config = json!({"kind": "fifo", "dead_letter": dead_letter, "push": {"topic": "fed"}});
+    queue_with(&client, "relay", &config);
+
+    post_all(&client, "queues/relay", None, (0..320).map(numbered));
+
+    let delivered = numbers(&consume(&client, "out", 160));
+    assert_in_key_order(delivered.iter().map(|number| number - 160).collect());
+    assert_in_key_order(numbers(&consume(&client, "dead", 160)));
+    let refused = r#"millrace_push_publishes_total{outcome="refused"}"#;
+    assert_eq!(client.metric(refused), 160);
+}
+
+#[test]
+fn a_relay_drains_the_backlog_that_fills_its_account() {
+    let broker = broker();
+    let operator = broker.client();
+    let limits = json!({"limits": {"stored_bytes": 100_000}});
+    operator.create(&format!("/v1/accounts/{BANK}"), &limits);
+    let bank = operator.with_header("millrace-account", BANK);
+    bank.create("/v1/topics/fed", &json!({"retention_bytes": 0}));
+    queue_with(&bank, "relay", &json!({}));
+
+    let large = json!("x".repeat(60_000));
+    eventually("a full account", SOON, || {
+        bank.post("/v1/queues/relay/messages", &large)
+            .text()
+            .contains("account_full")
+    });
+    bank.update("/v1/queues/relay", &json!({"push": {"topic": "fed"}}));
+
+    eventually("an empty queue", SOON, || {
+        counter(&bank, "relay", "ready") + counter(&bank, "relay", "leased") == 0
+            && bank
+                .post("/v1/topics/fed/messages", &json!(1))
+                .text()
+                .contains("sequence")
+    });
+}
+
+#[test]
+fn a_relay_adds_its_link_to_any_event_and_no_admission_removes_it() {
+    let broker = broker();
+    let client = broker.client();
+    let admission = jq(r#"del_attr("millraceorigin") | del_attr("millracequeue") | 7"#);
+    fed_topic(&client, &json!({"admission": admission}), &json!({}));
+    queue_with(&client, "relay", &json!({"push": {"topic": "fed"}}));
+    topic(&client, "orders");
+    subscribe(
+        &client,
+        "orders",
+        "relay",
+        &json!({"to": {"queue": "relay"}}),
+    );
+
+    // Its `partitionkey` is the 64th extension.
+    let mut event = numbered(1);
+    for number in 1..64 {
+        event[format!("extension{number}")] = json!("x");
+    }
+    post_all(&client, "topics/orders", None, [event]);
+
+    let event = &consume(&client, "out", 1)[0]["event"];
+    assert_eq!(event["data"], 7);
+    assert_eq!(event["millracequeue"], "relay");
+    assert_contains(event["millraceorigin"].as_str().unwrap(), "orders/1/");
 }
 
 #[test]

@@ -184,5 +184,6 @@ impl Verbs for TopicVerb {
 const IN_USE_ADVICE: &str = "\
 `millrace topic delete NAME --cascade` also deletes the topic's subscriptions;
   `millrace subscription delete TOPIC NAME` deletes a subscription that publishes to it;
+  `millrace queue update NAME --unset push` ends a push that publishes to it;
   `millrace link delete NAME` deletes a link that uses it;
   `millrace schedule delete NAME` deletes a schedule that publishes to it.";

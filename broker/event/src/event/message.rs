@@ -34,6 +34,12 @@ pub const IGNORED_ID: &str = "awsdeduplicationid";
 /// The extension that lists the clusters which an event has left by a link.
 pub const PATH: &str = "millracepath";
 
+/// The extension that names the queue whose push has published an event.
+pub const FEED_QUEUE: &str = "millracequeue";
+
+/// The extension that names the retained event from which a push has made an event.
+pub const FEED_ORIGIN: &str = "millraceorigin";
+
 /// The extension with the `MessageId` of a message that a link has pulled from SQS.
 pub const SQS_ID: &str = "awsmessageid";
 
@@ -128,12 +134,17 @@ pub fn escaped_len(text: &str) -> usize {
 }
 
 impl Event {
-    /// The number of extensions that count towards their limit. Links add [`PATH`] to any event.
+    /// The number of extensions that count towards their limit. Links and pushes add theirs to
+    /// any event.
     #[must_use]
     pub fn extension_count(&self) -> usize {
         let count = self.extensions.len();
-        let has_path = || self.extension(PATH).is_some();
-        count - usize::from(count >= limit::EXTENSIONS_MAX && has_path())
+        if count < limit::EXTENSIONS_MAX {
+            return count;
+        }
+
+        let added = [PATH, FEED_QUEUE, FEED_ORIGIN].into_iter();
+        count - added.filter(|name| self.extension(name).is_some()).count()
     }
 
     /// By how many bytes [`ATTRIBUTES`] is longer than its attributes as SQS counts them.

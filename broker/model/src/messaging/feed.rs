@@ -11,15 +11,10 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::base::name::Name;
+use crate::event::message::{FEED_ORIGIN, FEED_QUEUE};
 use crate::event::{Attribute, media_type};
 use crate::time::Timestamp;
 use crate::{Data, Event};
-
-/// The attribute that names the queue whose push has published an event.
-pub const QUEUE: &str = "millracequeue";
-
-/// The attribute that has a [`SourceEvent`].
-pub const ORIGIN: &str = "millraceorigin";
 
 /// The retained event from which a pushed message was made, as `TOPIC/SEQUENCE/CREATED`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +31,7 @@ impl SourceEvent {
     /// Reads the attribute of an event.
     #[must_use]
     pub fn of(event: &Event) -> Option<Self> {
-        let text = event.attribute(ORIGIN)?;
+        let text = event.attribute(FEED_ORIGIN)?;
         let mut parts = text.splitn(3, '/');
         Some(Self {
             topic: Name::new(parts.next()?).ok()?,
@@ -57,11 +52,19 @@ impl fmt::Display for SourceEvent {
 pub fn link(event: &mut Event, queue: &Name, source: Option<SourceEvent>) {
     event.text = None;
     let extensions = &mut event.extensions;
-    extensions.retain(|(name, _)| name != QUEUE && name != ORIGIN);
+    extensions.retain(|(name, _)| name != FEED_QUEUE && name != FEED_ORIGIN);
 
-    extensions.push((QUEUE.to_owned(), Attribute::Text(queue.to_string())));
+    extensions.push((FEED_QUEUE.to_owned(), Attribute::Text(queue.to_string())));
     if let Some(source) = source {
-        extensions.push((ORIGIN.to_owned(), Attribute::Text(source.to_string())));
+        extensions.push((FEED_ORIGIN.to_owned(), Attribute::Text(source.to_string())));
+    }
+}
+
+/// Gives an event that an admission has edited the link of the `original`, which erasures follow.
+pub fn keep_link(original: &Event, edited: &mut Event) {
+    let queue = original.attribute(FEED_QUEUE);
+    if let Some(queue) = queue.and_then(|name| Name::new(&name).ok()) {
+        link(edited, &queue, SourceEvent::of(original));
     }
 }
 
@@ -196,6 +199,6 @@ mod tests {
 
         link(&mut event, &name("second"), None);
         assert_eq!(SourceEvent::of(&event), None);
-        assert_eq!(event.attribute(QUEUE).as_deref(), Some("second"));
+        assert_eq!(event.attribute(FEED_QUEUE).as_deref(), Some("second"));
     }
 }

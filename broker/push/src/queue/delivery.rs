@@ -409,7 +409,7 @@ impl PushQueue {
     }
 
     /// Decides what a verdict means for a message.
-    pub(super) fn settling(&self, receipt: Receipt, verdict: Option<&PushResult>) -> SettleAction {
+    fn settling(&self, receipt: Receipt, verdict: Option<&PushResult>) -> SettleAction {
         let fail = |reason: &String, retry_after: Option<Duration>| {
             let requested_seconds = retry_after.map_or(0, |pause| pause.as_secs());
             SettleAction::Fail {

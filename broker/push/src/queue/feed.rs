@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use millrace_model::config::push::{TOPIC_BLOCKED, UNPUBLISHABLE};
 use millrace_model::ports::LeasedEvent;
-use millrace_model::{Event, Problem};
+use millrace_model::{Event, Problem, Refusal};
 use millrace_service::{Feed, FeedError, FeedMessage, ServiceError};
 use tokio::time::Instant;
 
@@ -117,10 +117,24 @@ impl PushQueue {
         // A moment is no failure: rate limits and busy consumers block a topic all the time.
         let pause = (PAUSE_MIN * 2_u32.pow(blocks.min(10))).min(PAUSE_MAX);
         if pause == PAUSE_MAX {
-            let reason = format!("{TOPIC_BLOCKED}: {}", error.code());
+            let reason = format!("{TOPIC_BLOCKED}: {}", self.describe_block(error));
             self.record_obstacle(Instant::now(), &reason);
             self.failed(FailureCause::Either, Attempt::Retry, &reason, None);
         }
         tokio::time::sleep(pause).await;
+    }
+
+    /// Names the cause and its place. A publisher of the topic would learn as much.
+    fn describe_block(&self, error: &ServiceError) -> String {
+        let account = self.queue.name.account().unwrap_or_default();
+        let topic = self.push.fed_topic().map(|topic| topic.short(account));
+        let topic = topic.expect("only a push with a topic publishes");
+        match error {
+            ServiceError::Refused(Refusal::QueueFull(queue)) => {
+                let queue = account.short(queue);
+                format!("queue_full in queue {queue}, behind topic {topic}")
+            }
+            error => format!("{} in topic {topic}", error.code()),
+        }
     }
 }

@@ -1,11 +1,15 @@
 //! Publishes the messages of a queue to a topic, one batch after the other.
+//!
+//! A batch stops at its first refusal, which a limit of the whole request can cause too. Messages
+//! are then published singly, until the topic accepts them again.
 
 use std::sync::Arc;
 
+use futures::future::join_all;
 use http::StatusCode;
 use millrace_model::limit;
 use millrace_model::ports::LeasedEvent;
-use millrace_service::{FeedError, Pace, ReceiveRequest, SettleAction};
+use millrace_service::{FeedError, Pace, ReceiveRequest, ServiceError, SettleAction};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
@@ -18,12 +22,25 @@ use crate::settler::{self, Done};
 /// A batch that passes whole lets the next one be so many times as large.
 const GROWTH: u32 = 4;
 
-/// What became of a batch.
-enum Relayed {
-    Whole,
-    /// It stopped at a message. The next batch has one, whose refusal is then certainly its own.
-    Stopped,
-    Blocked,
+/// The most single publishes at once.
+const SINGLES_MAX: u32 = 128;
+
+/// How the next messages are published.
+#[derive(Clone, Copy)]
+enum Mode {
+    /// Up to so many in one request.
+    Batch(u32),
+    /// Concurrently, as many as were refused lately, so that a run of bad events is passed soon.
+    Singly { refusals: u32 },
+    /// One, after so many have found the topic blocked.
+    Probe { blocks: u32 },
+}
+
+/// What became of a message that was published by itself.
+enum Single {
+    Passed,
+    Refused,
+    Blocked(ServiceError),
 }
 
 impl PushQueue {
@@ -34,17 +51,10 @@ impl PushQueue {
         done: &mpsc::Sender<Done>,
     ) {
         let mut pace = Pace::new(self.push.max_per_second.map(f64::from));
-        let mut batch_max = limit::RECEIVE_MESSAGES_MAX;
-        let mut blocks = 0;
+        let mut mode = Mode::Batch(limit::RECEIVE_MESSAGES_MAX);
         while self.is_current() {
             pace.ready().await;
-            let request = ReceiveRequest {
-                max: batch_max.min(pace.allowance()),
-                wait_seconds: Some(WAIT_SECONDS),
-                visibility_seconds: Some(self.push.timeout_seconds + SETTLE_SECONDS),
-                max_per_key: None,
-                untried: false,
-            };
+            let request = self.relay_request(mode, pace.allowance());
             let messaging = self.shared.service.messaging();
             let received = match messaging.receive_to_push(&self.queue, request, None).await {
                 Ok(received) if received.messages.is_empty() => continue,
@@ -58,93 +68,154 @@ impl PushQueue {
             };
             pace.spend(u32::try_from(received.messages.len()).unwrap_or(u32::MAX));
 
-            // As a request does, a batch holds a permit and ends even if the task is stopped.
+            // As a request does, a round holds a permit and ends even if the task is stopped.
             let permit = Arc::clone(permits).acquire_owned().await;
             let relay = Arc::clone(self);
             let done = done.clone();
-            let batch = tokio::spawn(async move {
-                let relayed = relay.relay(&received.messages, blocks, &done).await;
+            let round = tokio::spawn(async move {
+                let next = relay.relay(&received.messages, mode, &done).await;
                 drop((permit, received));
-                relayed
+                next
             });
-
-            (batch_max, blocks) = match batch.await {
-                Ok(Relayed::Whole) => ((batch_max * GROWTH).min(limit::RECEIVE_MESSAGES_MAX), 0),
-                Ok(Relayed::Stopped) | Err(_) => (1, 0),
-                Ok(Relayed::Blocked) => (1, blocks + 1),
-            };
+            mode = round.await.unwrap_or(Mode::Singly { refusals: 0 });
         }
     }
 
-    /// Publishes and settles a batch. `blocks` counts the blocked batches just before it.
-    async fn relay(
-        &self,
-        messages: &[LeasedEvent],
-        blocks: u32,
-        done: &mpsc::Sender<Done>,
-    ) -> Relayed {
-        if !self.is_current() {
-            self.settle_now(messages, SettleAction::Return).await;
-            return Relayed::Stopped;
+    fn relay_request(&self, mode: Mode, allowed: u32) -> ReceiveRequest {
+        let (max, max_per_key) = match mode {
+            Mode::Batch(max) => (max, None),
+            Mode::Singly { refusals } => (refusals.clamp(1, SINGLES_MAX), self.max_per_key()),
+            Mode::Probe { .. } => (1, None),
+        };
+        ReceiveRequest {
+            max: max.min(allowed),
+            wait_seconds: Some(WAIT_SECONDS),
+            visibility_seconds: Some(self.push.timeout_seconds + SETTLE_SECONDS),
+            max_per_key,
+            untried: false,
         }
+    }
 
-        let began = Instant::now();
-        let first = &messages[0];
-        let events = Vec::from_iter(
-            messages
-                .iter()
-                .map_while(|message| to_feed_message(message).ok()),
-        );
-        let refusal = match self.publish(events).await {
-            Ok(count @ 1..) => {
-                self.record_request(began, first, Some(StatusCode::OK), String::new());
-                self.update_health(&PushResult::Taken, Attempt::First).await;
-                return self.finish_batch(messages, count, done).await;
+    /// Publishes and settles messages, and returns the mode for the next ones.
+    async fn relay(&self, messages: &[LeasedEvent], mode: Mode, done: &mpsc::Sender<Done>) -> Mode {
+        if !self.is_current() {
+            self.give_back(messages).await;
+            return mode;
+        }
+        let (mut refusals, blocks) = match mode {
+            Mode::Batch(max) if messages.len() > 1 => {
+                return self.relay_batch(messages, max, done).await;
             }
-            Ok(0) | Err(_) if messages.len() > 1 => None,
-            Ok(0) => Some(Unpublishable::permanent("invalid_event")),
-            Err(FeedError::Missing) => None,
-            Err(FeedError::Refused(error)) => Some(Unpublishable::by_topic(&error, true)),
-            Err(FeedError::Failed(error)) => Some(Unpublishable::by_topic(&error, false)),
-            Err(FeedError::Blocked(error)) => {
-                self.settle_now(messages, SettleAction::Return).await;
-                self.wait_for_topic(&error, blocks).await;
-                return Relayed::Blocked;
-            }
+            Mode::Batch(_) => (0, 0),
+            Mode::Singly { refusals } => (refusals, 0),
+            Mode::Probe { blocks } => (0, blocks),
         };
 
-        let verdict = refusal.map(|refusal| self.refuse(first, began, refusal));
-        let settling = self.settling(first.lease.receipt, verdict.as_ref());
-        self.settle_now(messages, settling).await;
-        Relayed::Stopped
+        let singles = messages
+            .iter()
+            .map(|message| self.relay_single(message, done));
+        let mut next = match mode {
+            Mode::Batch(max) => Mode::Batch(max),
+            Mode::Singly { .. } | Mode::Probe { .. } => Mode::Batch(GROWTH),
+        };
+        for single in join_all(singles).await {
+            match single {
+                Single::Passed => {}
+                Single::Refused => {
+                    refusals = refusals.saturating_add(1);
+                    next = Mode::Singly { refusals };
+                }
+                Single::Blocked(error) => {
+                    self.wait_for_topic(&error, blocks).await;
+                    let blocks = blocks.saturating_add(1);
+                    return Mode::Probe { blocks };
+                }
+            }
+        }
+        next
     }
 
-    /// Acknowledges the first `count` messages, and returns the others uncounted.
-    async fn finish_batch(
+    async fn relay_batch(
         &self,
         messages: &[LeasedEvent],
-        count: usize,
+        max: u32,
         done: &mpsc::Sender<Done>,
-    ) -> Relayed {
-        let (published, rest) = messages.split_at(count);
-        if rest.is_empty() {
-            // The next receive need not wait for these acks.
-            for message in published {
-                self.settle(message.lease.receipt, Some(&PushResult::Taken), done)
-                    .await;
-            }
-            return Relayed::Whole;
-        }
+    ) -> Mode {
+        let began = Instant::now();
+        let events = messages
+            .iter()
+            .map_while(|message| to_feed_message(message).ok());
+        let count = self.publish(events.collect()).await.unwrap_or(0);
 
-        self.settle_now(published, SettleAction::Succeed).await;
-        self.settle_now(rest, SettleAction::Return).await;
-        Relayed::Stopped
+        let (published, rest) = messages.split_at(count);
+        self.acknowledge(published, began, done).await;
+        if rest.is_empty() {
+            return Mode::Batch((max * GROWTH).min(limit::RECEIVE_MESSAGES_MAX));
+        }
+        self.give_back(rest).await;
+        Mode::Singly { refusals: 0 }
     }
 
-    /// Settles messages before the next receive, so that no later message overtakes them.
-    async fn settle_now(&self, messages: &[LeasedEvent], settling: SettleAction) {
+    async fn relay_single(&self, message: &LeasedEvent, done: &mpsc::Sender<Done>) -> Single {
+        let began = Instant::now();
+        let messages = std::slice::from_ref(message);
+        let published = match to_feed_message(message) {
+            Ok(event) => self.publish(vec![event]).await,
+            Err(problems) => Err(FeedError::Refused(ServiceError::Problems(problems))),
+        };
+
+        let refusal = match published {
+            Ok(_) => {
+                self.acknowledge(messages, began, done).await;
+                return Single::Passed;
+            }
+            Err(FeedError::Missing) => {
+                self.give_back(messages).await;
+                return Single::Passed;
+            }
+            Err(FeedError::Blocked(error)) => {
+                self.give_back(messages).await;
+                return Single::Blocked(error);
+            }
+            Err(FeedError::Refused(error)) => Unpublishable::by_topic(&error, true),
+            Err(FeedError::Failed(error)) => Unpublishable::by_topic(&error, false),
+        };
+
+        let verdict = self.refuse(message, began, refusal);
+        self.settle(message.lease.receipt, Some(&verdict), done)
+            .await;
+        Single::Refused
+    }
+
+    /// Hands published messages to the settler. The next receive need not wait for their acks.
+    async fn acknowledge(
+        &self,
+        messages: &[LeasedEvent],
+        began: Instant,
+        done: &mpsc::Sender<Done>,
+    ) {
+        let Some(first) = messages.first() else {
+            return;
+        };
+        self.record_request(began, first, Some(StatusCode::OK), String::new());
+        self.update_health(&PushResult::Taken, Attempt::First).await;
+
+        for message in messages {
+            let receipt = message.lease.receipt;
+            self.settle(receipt, Some(&PushResult::Taken), done).await;
+        }
+    }
+
+    /// Returns messages uncounted before the next receive, so that no later one overtakes them.
+    async fn give_back(&self, messages: &[LeasedEvent]) {
         let receipts = messages.iter().map(|message| message.lease.receipt);
         let queue = self.queue.name.as_str();
-        settler::settle(&self.shared.service, queue, receipts.collect(), settling).await;
+        settler::settle(
+            &self.shared.service,
+            queue,
+            receipts.collect(),
+            SettleAction::Return,
+        )
+        .await;
     }
 }

@@ -140,7 +140,7 @@ impl Erasure<'_> {
     ) -> Result<Progress, ServiceError> {
         let Some(place) = place else {
             return match stage {
-                Stage::EndFollow => Ok(self.end_follow()),
+                Stage::EndFollow => Ok(self.end_follow(stages)),
                 Stage::EndPass => Ok(self.end_pass(stages)),
                 Stage::BeginRound => self.begin_round(stages).await,
                 Stage::EndRound => self.end_round(stages).await,

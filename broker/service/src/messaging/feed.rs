@@ -16,7 +16,7 @@ use millrace_model::{
 };
 use parking_lot::Mutex;
 
-use super::event::{Refused, key_of};
+use super::event::key_of;
 use super::link::Stopped;
 use super::transfer::{self, PulledItem, Pulls};
 use crate::{Messaging, ServiceError};
@@ -129,7 +129,8 @@ impl Messaging<'_> {
         mut messages: Vec<FeedMessage>,
     ) -> Result<(usize, Option<Stopped>), ServiceError> {
         let account = feed.queue.account().unwrap_or_default();
-        self.check_storage_in(account)?;
+        let queue = self.context.queue(feed.queue.as_str()).await?;
+        self.check_storage_besides(&queue)?;
 
         // A rate limit lets a batch overdraw it.
         let config = &topic.settings.config;
@@ -140,8 +141,8 @@ impl Messaging<'_> {
             .deduplication_seconds
             .max(limit::FEED_WINDOW_SECONDS_MIN);
 
-        let origins = self.origins(feed, &messages).await?;
-        let queue = feed.queue.short(account);
+        let origins = self.origins(&queue, &messages).await?;
+        let queue_name = feed.queue.short(account);
         let mut items = Vec::with_capacity(messages.len());
         let mut events = Vec::with_capacity(messages.len());
         for mut message in messages {
@@ -149,9 +150,9 @@ impl Messaging<'_> {
                 break;
             };
             let source = origin.and_then(|origin| self.source_event(feed, origin));
-            feed::link(&mut message.event, &queue, source);
+            feed::link(&mut message.event, &queue_name, source);
 
-            events.push(check_attributes(message.event));
+            events.push(Ok(message.event));
             items.push(PulledItem {
                 once: EventDeduplication {
                     key: key(&message.id),
@@ -183,10 +184,9 @@ impl Messaging<'_> {
     /// publish, since a call can take minutes, and an erased message must give no event.
     async fn origins(
         self,
-        feed: &Feed,
+        queue: &Queue,
         messages: &[FeedMessage],
     ) -> Result<BTreeMap<u64, Option<Origin>>, ServiceError> {
-        let queue = self.context.queue(feed.queue.as_str()).await?;
         let mut by_partition = BTreeMap::<_, Vec<u64>>::new();
         for message in messages {
             let partition = queue.partition_with(message.sequence);
@@ -227,15 +227,4 @@ impl Messaging<'_> {
 
 fn key(id: &str) -> DeduplicationKey {
     key_of("push", id.as_bytes())
-}
-
-/// Refuses an event that had no room for the attributes of its link.
-fn check_attributes(event: Event) -> Result<Event, Refused> {
-    if event.extensions.len() <= limit::EXTENSIONS_MAX {
-        return Ok(event);
-    }
-    Err(Refused {
-        error: ServiceError::Problems(event.problems()),
-        id: Some(event.id),
-    })
 }

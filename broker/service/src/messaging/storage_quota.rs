@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use millrace_model::catalog::Queue;
 use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{QueueStats, Stats, TopicStats};
@@ -44,11 +45,29 @@ impl Messaging<'_> {
 
     /// As [`Self::check_storage`], for background jobs, whose context has no account.
     pub(crate) fn check_storage_in(self, account: Account) -> Result<(), ServiceError> {
+        self.check_storage_without(account, || 0)
+    }
+
+    /// As [`Self::check_storage_in`], for the push of a queue. Its own backlog does not count, since
+    /// only the publish can drain it.
+    pub(crate) fn check_storage_besides(self, queue: &Queue) -> Result<(), ServiceError> {
+        let backlog_bytes = || {
+            let stats = self.current_stats::<QueueStats>(StatsKey::Queue(queue.id));
+            stats.map_or(0, |stats| stats.state.bytes)
+        };
+        self.check_storage_without(queue.name.account().unwrap_or_default(), backlog_bytes)
+    }
+
+    fn check_storage_without(
+        self,
+        account: Account,
+        exempt_bytes: impl FnOnce() -> u64,
+    ) -> Result<(), ServiceError> {
         let Some(max) = self.stored_bytes_max(account) else {
             return Ok(());
         };
         let total = self.cached_usage(account).total;
-        if total < max {
+        if total < max || total.saturating_sub(exempt_bytes()) < max {
             return Ok(());
         }
         let detail = format!(

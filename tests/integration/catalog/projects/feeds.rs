@@ -155,6 +155,25 @@ subscriptions: {{{from}/on: {{to: {{queue: {queue}}}}}}}"
 }
 
 #[test]
+fn a_feed_reverses_its_direction_by_edits_of_its_subscriptions() {
+    let file = |from: &str, to: &str| {
+        format!(
+            "project: p
+topics: {{a: {{}}, b: {{}}}}
+queues: {{hop: {{push: {{topic: {to}}}}}, out: {{}}}}
+subscriptions: {{{from}/on: {{to: {{queue: hop}}}}, {to}/on: {{to: {{queue: out}}}}}}"
+        )
+    };
+    let (broker, project) = Checkout::applied(&file("a", "b"));
+
+    project.edit(&file("b", "a"));
+    project.run("apply --now").ok();
+
+    assert_eq!(push(&broker.client(), "hop")["topic"], "a");
+    project.assert_in_sync();
+}
+
+#[test]
 fn a_feed_stays_off_if_a_subscription_of_its_topic_is_refused() {
     let (broker, project) = Checkout::applied(BEFORE);
     project.edit(&RELAYED.replace("{queue: out}", "{queue: missing}"));

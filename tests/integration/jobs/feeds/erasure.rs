@@ -76,6 +76,20 @@ fn an_erasure_follows_replies_and_relays_even_after_their_removal() {
 }
 
 #[test]
+fn an_erasure_lists_only_the_mentions_in_replies_that_it_leaves() {
+    let (broker, _client) = chain();
+
+    // Every reply has the id of its order.
+    let report = erase(&broker, "ann --mention order-3 --mention order-4 --yes", 3);
+
+    let mut left = left_rows(&report);
+    left.retain(|row| row.starts_with("topic"));
+    left.sort();
+    let expected = ["fed", "orders", "scored"].map(|name| format!("topic {name} mention [4]"));
+    assert_eq!(left, expected);
+}
+
+#[test]
 fn an_erasure_reports_the_reply_topics_that_it_may_not_erase() {
     let (broker, client) = chain();
     let statements = json!([

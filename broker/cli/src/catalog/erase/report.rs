@@ -345,7 +345,8 @@ impl Cause {
             }
             ("mention", "state" | "timer") => {
                 "has the text, perhaps with other people's data. An open window delivers it when \
-                 it ends: erase again then, or delete it now"
+                 it ends: erase again then, or delete it now, and discard its timer when that is \
+                 parked as `window_gone`"
             }
             ("mention", "schedule") => "has the text, and will publish it again",
             ("untraced", "state") => {
@@ -367,6 +368,11 @@ impl Cause {
             ("undecided", _) => "the filter exceeded its work limit, so it is not known to match",
             ("forbidden", _) => {
                 "made from an erased event; ask someone who may erase there to run this"
+            }
+            ("not_searched", "topic") => {
+                "not searched, since you lack the rights. If a push feeds it from your topics, ask \
+                 its team or an administrator to run the same erasure; otherwise name your own \
+                 places with --topic or --queue"
             }
             ("not_searched", _) => {
                 "not searched, since you lack the rights; name your own places with --topic or \

@@ -176,6 +176,12 @@ async fn run_case(sandbox: &mut Sandbox, project: &Project, case: &Case) -> Resu
                 "queue {queue}: its push publishes its messages, so expect them behind its topic"
             ));
         }
+        let awaits_responses = config["push"]["reply"].is_object() && !case.runs_push(&key, config);
+        if awaits_responses && actual.len() > expected.len() {
+            errors.push(format!(
+                "queue {queue}: its messages stay, since the test gives it no `responses`"
+            ));
+        }
         let is_fifo = config["kind"] == "fifo";
         mismatches.extend(Mismatch::find(&queue, expected, &actual, is_fifo));
 

@@ -204,7 +204,7 @@ impl QueueConfig {
     /// Without a dead-letter queue, an endpoint's bug would delete messages for good.
     fn rejection_conflict(&self) -> Option<Problem> {
         let push = self.push.as_deref()?;
-        if push.reject_statuses.is_empty() || self.dead_letter.is_some() {
+        if push.reject_statuses.is_empty() || self.dead_letter.is_some() || push.topic.is_some() {
             return None;
         }
 

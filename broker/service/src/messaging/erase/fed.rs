@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::auth::access::Action;
 use millrace_model::catalog::Topic;
+use millrace_model::event::message::FEED_QUEUE;
 use millrace_model::log::query::{EventState, EventsWanted, MessageHolder, RetainedEventRef};
 use millrace_model::messaging::erasure::LeftReason;
 use millrace_model::messaging::feed::{self, SourceEvent};
@@ -19,7 +20,7 @@ use super::messages::{ROUNDS_MAX, Sources};
 use super::places::{Access, Place, Stages, dead_letter_chain};
 use super::position::Stage;
 use super::selection::Finding;
-use super::{Erasure, Progress};
+use super::{Erasure, LEFTOVERS_MAX, Progress};
 use crate::ServiceError;
 use crate::base::lookup;
 
@@ -163,6 +164,11 @@ impl Erasure<'_> {
             let reason = match finding {
                 _ if was_selected => continue,
                 Finding::Nothing if !is_derived => continue,
+                Finding::Left(LeftReason::Mention)
+                    if !is_derived && self.defer(topic, sequence) =>
+                {
+                    continue;
+                }
                 Finding::Left(reason) if !is_derived => reason,
                 _ if place.access != Access::Erase => LeftReason::Forbidden,
                 _ => {
@@ -182,11 +188,29 @@ impl Erasure<'_> {
         Ok(found)
     }
 
+    /// Keeps a mention until all origins are known, if the position has room for it.
+    fn defer(&mut self, topic: &Topic, sequence: u64) -> bool {
+        let mentions = &mut self.position.fed.entry(topic.id).or_default().mentions;
+        let has_room = mentions.len() < LEFTOVERS_MAX;
+        if has_room {
+            mentions.insert(sequence);
+        }
+        has_room
+    }
+
+    /// Whether [`Self::follow_pushes`] applies the selection to this event of a selected topic.
+    pub(super) fn follows_later(&self, topic: &Topic, text: &Bytes) -> bool {
+        let is_pushed = |event: Event| event.extension(FEED_QUEUE).is_some();
+        topic.is_fed
+            && self.selects_topic(&topic.name)
+            && Event::from_stored(text.clone()).is_ok_and(is_pushed)
+    }
+
     /// Parses an event if a push has published it, and adds the topic of its origin to `sources`.
     fn parse(&self, item: &(RetainedEventRef, Bytes), sources: &mut Sources) -> Option<Pushed> {
         let (position, text) = item.clone();
         let event = Event::from_stored(text.clone()).ok()?;
-        event.extension(feed::QUEUE)?;
+        event.extension(FEED_QUEUE)?;
 
         let mut origin = None;
         if let Some(source) = SourceEvent::of(&event)
@@ -247,10 +271,21 @@ impl Erasure<'_> {
         }
     }
 
-    pub(super) fn end_follow(&mut self) -> Progress {
+    pub(super) fn end_follow(&mut self, stages: &Stages) -> Progress {
         if std::mem::take(&mut self.position.must_follow_again) {
             self.position.go_to(Stage::Follow(TopicId(0)));
             return Progress::Unfinished;
+        }
+
+        for (id, fed) in &mut self.position.fed {
+            let Some(Some(place)) = stages.get(&Stage::Follow(*id)) else {
+                continue;
+            };
+            let mentions = std::mem::take(&mut fed.mentions);
+            for sequence in mentions.difference(&fed.derived) {
+                let mention = place.leftover(LeftReason::Mention, Some(*sequence));
+                self.step.left.push(mention);
+            }
         }
 
         // A resend of an event that stays would publish the erased one again.

@@ -88,6 +88,8 @@ pub(super) struct FedTopic {
     pub(super) sources: BTreeSet<TopicId>,
     /// Its events that are selected only because of their origin.
     pub(super) derived: BTreeSet<u64>,
+    /// Its events that have a text, and stay unless their origin turns out to be selected.
+    pub(super) mentions: BTreeSet<u64>,
     /// Whether it has or had events that the erasure follows.
     pub(super) is_reached: bool,
 }

@@ -71,6 +71,8 @@ impl Erasure<'_> {
                 }
                 Finding::Nothing => {}
                 Finding::Left(LeftReason::Mention) if !place.is_selected => {}
+                // It may yet be selected by its origin, so `fed` reports it.
+                Finding::Left(_) if self.follows_later(&topic, text) => {}
                 Finding::Selected => {
                     selected_or_erased.push(*event);
                     if !stateful.is_empty() {

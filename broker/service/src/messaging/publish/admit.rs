@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
 use millrace_model::config::link::Path;
 use millrace_model::config::topic::SchemaMode;
+use millrace_model::messaging::feed;
 use millrace_model::{Event, PlanRequest, Problem, problem};
 
 use super::CheckedEvents;
@@ -89,6 +90,9 @@ impl Messaging<'_> {
                     let path = Path::of(&incoming.event);
                     if !path.is_empty() {
                         path.write(&mut changed);
+                    }
+                    if topic.is_fed {
+                        feed::keep_link(&incoming.event, &mut changed);
                     }
                     *slot = Ok(Incoming::new(changed));
                 }

@@ -58,11 +58,11 @@ fn pending_feed(queue: &Item, items: &[Item], units: &[Unit]) -> Option<PendingF
         }
     }
 
-    // The old push goes on, unless its topic loses a reader, or gains one that may close a loop.
+    // The old push goes on, unless its topic loses a reader, or gets routing that may close a loop.
     let is_old_topic_rewired = old_topic.is_some()
         && items.iter().any(|item| {
-            matches!(item.action, Action::Create | Action::Delete)
-                && topic_of(&item.key) == old_topic
+            let is_new_or_gone = matches!(item.action, Action::Create | Action::Delete);
+            (is_new_or_gone || item.writes_routing()) && topic_of(&item.key) == old_topic
         });
     let has_old_push = before.is_some_and(|fields| fields.get("push").is_object());
     (!awaited.is_empty()).then_some(PendingFeed {

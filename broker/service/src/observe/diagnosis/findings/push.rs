@@ -74,12 +74,16 @@ impl Facts<'_> {
                 "Check `push.oauth` and the token endpoint. {} shows the failures."
             }
             Some((None, text)) if text.starts_with(TOPIC_BLOCKED) => {
-                "Check the limits of the topic that the push feeds, and of the queues behind it. No \
-                 message loses an attempt meanwhile. {} shows the failures."
+                "Make room, or raise that limit of the queue, topic or account. No message loses an \
+                 attempt meanwhile. {} shows the failures."
             }
             Some((None, text)) if text.starts_with(UNPUBLISHABLE) => {
                 "Check the events against the schema, admission and size limit of the topic that \
-                 the push feeds. {} shows the failures, and dead letters have the details."
+                 the push feeds. {} shows the failures. A dead-letter queue gets the details."
+            }
+            Some((None, text)) if text.contains("--reply-allow") => {
+                "The endpoint was not called. Ask the operator to allow its network, or use a \
+                 public address. {} shows the failures."
             }
             _ if push.topic.is_some() => "Check the topic. {} shows the failures.",
             Some((Some(401 | 403), _)) if push.oauth.is_some() => {
