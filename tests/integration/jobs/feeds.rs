@@ -242,7 +242,11 @@ fn a_relay_adds_its_link_to_any_event_and_no_admission_removes_it() {
     let broker = broker();
     let client = broker.client();
     let admission = jq(r#"del_attr("millraceorigin") | del_attr("millracequeue") | 7"#);
-    fed_topic(&client, &json!({"admission": admission}), &json!({}));
+    fed_topic(
+        &client,
+        &json!({"admission": {"plugin": admission}}),
+        &json!({}),
+    );
     queue_with(&client, "relay", &json!({"push": {"topic": "fed"}}));
     topic(&client, "orders");
     subscribe(
