@@ -102,7 +102,7 @@ impl SimulationState {
             sequence, attempt, ..
         } = *request;
         let id = id(&request.event);
-        let is_planted = self.is_planted(Plant::Attempts);
+        let is_planted = self.is_planted(Plant::Tries);
         if attempt > if is_planted { 0 } else { RECEIVES_MAX } {
             self.report_wrong(format!(
                 "posted too often: entry {sequence} of {HOOK}, {attempt} times"

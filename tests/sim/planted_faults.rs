@@ -56,7 +56,7 @@ pub(crate) enum Plant {
     /// An event that was never pushed counts as accepted.
     Post,
     /// An event is pushed more often than its limit allows.
-    Attempts,
+    Tries,
     /// An event is pushed while an earlier one with its key is pending.
     Turn,
     /// A plugin's state misses an event that its subscription has processed.
@@ -165,7 +165,7 @@ impl Plant {
             Self::Again,
             Self::Missed,
             Self::Post,
-            Self::Attempts,
+            Self::Tries,
             Self::Turn,
             Self::State,
             Self::Cursor,
