@@ -167,6 +167,7 @@ fn a_scrub_removes_what_was_deleted_from_the_log_and_from_spilled_data() {
 }
 
 #[test]
+#[ignore = "scrubs several nodes in turn; run by tests/run integration"]
 fn a_node_scrubs_after_it_has_got_replicas_and_after_a_restore() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client(1);
@@ -226,6 +227,7 @@ fn a_scrub_outlasts_kills() {
 }
 
 #[test]
+#[ignore = "scrubs several nodes in turn; run by tests/run integration"]
 fn three_nodes_scrub_in_turn_and_no_request_fails() {
     let mut cluster = Cluster::start_with(3, Groups::Fixed(1));
     let client = cluster.client(1);
@@ -292,6 +294,7 @@ fn watch_turns(client: &Client, is_over: &AtomicBool) -> BTreeSet<u64> {
 }
 
 #[test]
+#[ignore = "scrubs several nodes in turn; run by tests/run integration"]
 fn a_node_that_was_down_killed_or_replaced_is_not_clean_until_it_has_scrubbed() {
     let mut cluster = Cluster::start_with(3, Groups::Fixed(2));
     let client = cluster.client(1);

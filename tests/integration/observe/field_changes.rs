@@ -119,6 +119,7 @@ fn changed_fields_are_reported_until_they_are_back() {
 }
 
 #[test]
+#[ignore = "waits two minutes for an alarm; run by tests/run integration"]
 fn a_changed_field_is_a_warning_across_a_restart_and_a_note_after_an_edit() {
     let mut broker = Broker::start();
     let client = broker.client();

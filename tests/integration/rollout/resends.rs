@@ -169,6 +169,7 @@ fn a_resend_keeps_the_order_of_fifo_keys_across_topics() {
 }
 
 #[test]
+#[ignore = "keeps three nodes busy for long; run by tests/run integration"]
 fn a_resend_reaches_a_queue_in_another_group_of_three_nodes() {
     for kind in ["standard", "fifo"] {
         let cluster = Cluster::start_with(3, Groups::Fixed(2));

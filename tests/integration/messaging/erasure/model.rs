@@ -317,6 +317,7 @@ fn erasures_on_one_node_remove_their_people_and_nobody_else() {
 }
 
 #[test]
+#[ignore = "keeps three nodes busy for long; run by tests/run integration"]
 fn erasures_on_three_nodes_remove_their_people_and_nobody_else() {
     check_erasures(3);
 }
