@@ -42,7 +42,7 @@ pub struct FeedMessage {
     pub event: Event,
 }
 
-/// Why the first message of a batch was not published. The cause is certain only for a batch of one.
+/// Why the first message of a batch was not published.
 #[derive(Debug)]
 pub enum FeedError {
     /// It has left its queue, for example by an erasure.

@@ -48,8 +48,8 @@ impl Messaging<'_> {
         self.check_storage_without(account, || 0)
     }
 
-    /// As [`Self::check_storage_in`], for the push of a queue. Its own backlog does not count, since
-    /// only the publish can drain it.
+    /// As [`Self::check_storage_in`], for the push of a queue. Its own backlog does not count,
+    /// since only the publish can drain it.
     pub(crate) fn check_storage_besides(self, queue: &Queue) -> Result<(), ServiceError> {
         let backlog_bytes = || {
             let stats = self.current_stats::<QueueStats>(StatsKey::Queue(queue.id));

@@ -134,7 +134,10 @@ fn a_relay_or_reply_needs_the_right_to_publish() {
     topic(&client, "fed");
     let statements = json!([{"actions": ["*"], "resources": ["queue/*"]}]);
     let team = client.with_token(&token_with(&client, "team", &statements));
-    let reply = |url: &str, paused: bool| json!({"push": {"url": url, "paused": paused, "reply": {"topic": "fed"}}});
+    let reply = |url: &str, paused: bool| {
+        let push = json!({"url": url, "paused": paused, "reply": {"topic": "fed"}});
+        json!({"push": push})
+    };
 
     team.put("/v1/queues/q", &relay_to("fed"))
         .fails(403, "forbidden");

@@ -74,8 +74,8 @@ impl Facts<'_> {
                 "Check `push.oauth` and the token endpoint. {} shows the failures."
             }
             Some((None, text)) if text.starts_with(TOPIC_BLOCKED) => {
-                "Make room, or raise that limit of the queue, topic or account. No message loses an \
-                 attempt meanwhile. {} shows the failures."
+                "Make room, or raise that limit of the queue, topic or account. No message loses \
+                 an attempt meanwhile. {} shows the failures."
             }
             Some((None, text)) if text.starts_with(UNPUBLISHABLE) => {
                 "Check the events against the schema, admission and size limit of the topic that \
