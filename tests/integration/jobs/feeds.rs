@@ -27,6 +27,14 @@ fn broker() -> Broker {
     Broker::start_with_flags(&["--push-allow", LOOPBACK, "--reply-allow", LOOPBACK])
 }
 
+/// A broker whose resources stay in their groups. A move repeats the calls that wait, and a full
+/// queue refuses a publish only to a topic in its own group.
+fn unmoved_broker() -> Broker {
+    let mut broker = broker();
+    broker.stop_shuffling();
+    broker
+}
+
 /// Applies a project file, and returns its folder.
 #[track_caller]
 fn apply(url: &str, file: &str) -> TempDir {
@@ -166,7 +174,7 @@ fn a_relay_without_dead_letters_keeps_what_its_topic_refuses() {
 
 #[test]
 fn a_relay_waits_for_a_full_topic_without_losing_attempts() {
-    let broker = broker();
+    let broker = unmoved_broker();
     let client = broker.client();
     fed_topic(&client, &json!({}), &json!({"max_entries": 4}));
     queue_with(&client, "dead", &json!({}));

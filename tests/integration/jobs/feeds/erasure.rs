@@ -5,7 +5,7 @@ use std::sync::{Arc, Barrier};
 use millrace_tests::{Broker, Client, Endpoint, eventually};
 use serde_json::{Value, json};
 
-use super::{SOON, broker, fed_topic, respond, responding, retained};
+use super::{SOON, broker, fed_topic, respond, responding, retained, unmoved_broker};
 use crate::messaging::erasure::rights::token_with;
 use crate::messaging::erasure::{erase, erased_rows, left_rows, publish_orders, report_of};
 use crate::scene::{audit, await_counter, consume, jq, queue_with, send, subscribe, topic};
@@ -142,7 +142,7 @@ fn an_erasure_applies_its_filter_to_the_request_of_a_reply() {
 
 #[test]
 fn a_message_that_is_erased_during_its_call_gives_no_reply() {
-    let broker = broker();
+    let broker = unmoved_broker();
     let client = broker.client();
     let erased = Arc::new(Barrier::new(2));
     let barrier = Arc::clone(&erased);

@@ -10,7 +10,7 @@ use flate2::write::GzEncoder;
 use millrace_tests::{Broker, Client, Endpoint, assert_contains, eventually};
 use serde_json::{Value, json};
 
-use super::{LOOPBACK, SOON, await_outage, broker, fed_topic, respond, responding};
+use super::{LOOPBACK, SOON, await_outage, broker, fed_topic, respond, responding, unmoved_broker};
 use crate::scene::{await_counter, consume, counter, numbered, post_all, queue_with, send};
 
 const GZIP: &str = "content-encoding: gzip\r\n";
@@ -125,7 +125,7 @@ fn a_bad_response_fails_only_its_own_reply() {
 
 #[test]
 fn a_reply_waits_for_a_full_topic_without_another_call() {
-    let broker = broker();
+    let broker = unmoved_broker();
     let client = broker.client();
     let endpoint = responding("{}");
     fed_topic(&client, &json!({}), &json!({"max_entries": 2}));
