@@ -1,4 +1,4 @@
-//! Queues that feed a topic, in project files and in the commands around them.
+//! Relays and replies in project files and the CLI.
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use crate::client::Client;
 use crate::failure;
 use crate::output::count;
 
-/// The settings that the broker shows for a relay, although it sends no requests.
+/// HTTP settings that the API returns for every push. A relay does not use them.
 const REQUEST_DEFAULTS: [&str; 4] = ["url", "format", "max_in_flight", "timeout_seconds"];
 
 /// Returns the topic to which the setting `push` publishes.

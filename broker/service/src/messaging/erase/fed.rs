@@ -311,7 +311,8 @@ impl Erasure<'_> {
         Progress::Done
     }
 
-    /// Goes back to the fed topics, since a push may have published a message before its erasure.
+    /// Starts another search of the topics that queues publish to. A push may have published a
+    /// message there just before that message was erased.
     pub(super) fn end_pass(&mut self, stages: &Stages) -> Progress {
         if self.request.dry_run {
             return Progress::Done;

@@ -82,7 +82,7 @@ pub(super) struct Position {
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct FedTopic {
-    /// The first sequence that has yet to be examined; 0 at the start.
+    /// The sequence number at which the search resumes, initially 0.
     pub(super) from: u64,
     /// The topics from which its examined events were made.
     pub(super) sources: BTreeSet<TopicId>,
