@@ -2,6 +2,7 @@
 //!
 //! `tests/run --long upgrade` builds each release, and runs these tests with it.
 
+mod canary;
 mod redo;
 mod windows;
 
@@ -15,6 +16,7 @@ use tempfile::TempDir;
 
 use crate::trial::CrashRun;
 use crate::{alone, seed};
+use canary::Canary;
 
 /// Includes the catalog group. The scripts need three data groups.
 const GROUPS: u64 = 4;
@@ -58,12 +60,15 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
         let is_raised = |node| upgrade.status(node)["format_version"] == newest;
         (1..=3).all(is_raised).then_some(())
     });
-    upgrade.trial.goes_on(DELIVERIES);
+    upgrade.carry_load();
     if let Some(versions) = windows {
         windows::close(&client(&upgrade), &versions);
     }
     if let Some(number) = bad_change {
         redo::run_and_check(&upgrade.trial.cluster.url(2), number);
+    }
+    if let Some(canary) = upgrade.canary.take() {
+        canary.promote(&client(&upgrade));
     }
     upgrade.assert_release_refused(2);
     upgrade.end();
@@ -102,6 +107,7 @@ enum Version {
 struct Upgrade {
     trial: CrashRun,
     session: Session,
+    canary: Option<Canary>,
     _files: TempDir,
 }
 
@@ -142,6 +148,7 @@ impl Upgrade {
         let mut upgrade = Self {
             trial,
             session,
+            canary: has_format_6().then(|| Canary::open(&client)),
             _files: files,
         };
         if is_lenient() {
@@ -206,7 +213,15 @@ impl Upgrade {
         broker.restart();
         let served = self.trial.heals();
         println!("node {node} is {version:?}; all serve after {served:.2?}");
+        self.carry_load();
+    }
+
+    /// Lets the load go on for a while, and checks the open change.
+    fn carry_load(&mut self) {
         self.trial.goes_on(DELIVERIES);
+        if let Some(canary) = &mut self.canary {
+            canary.check(&self.trial.cluster.urls());
+        }
     }
 
     /// Makes a node the leader of all groups, and lets it carry the load for a while.
