@@ -48,18 +48,29 @@ use scenario::plants::PLANTS;
 use scenario::{Run, SCENARIOS, Scenario};
 use traffic::Promise;
 
-const DEFAULT_SEEDS: Range<usize> = 0..7;
+const DEFAULT_SEEDS: Range<usize> = 0..2;
+const FURTHER_SEEDS: Range<usize> = 2..7;
 
 /// Starting brokers is costly, but so are plans among the resources of many earlier seeds.
 const SEEDS_PER_START: usize = 12;
 
 #[test]
 fn each_event_gets_the_old_routing_or_the_new() {
+    test_seeds(seeds(DEFAULT_SEEDS));
+}
+
+#[test]
+#[ignore = "runs five more scenarios; run by tests/run unit"]
+fn further_scenarios_give_each_event_one_routing() {
+    test_seeds(FURTHER_SEEDS);
+}
+
+fn test_seeds(seeds: Range<usize>) {
     let nodes = nodes();
     let mut totals = Totals::default();
     let mut failures = Vec::new();
 
-    for seeds in Vec::from_iter(seeds(DEFAULT_SEEDS)).chunks(SEEDS_PER_START) {
+    for seeds in Vec::from_iter(seeds).chunks(SEEDS_PER_START) {
         let mut brokers = Brokers::start(nodes);
         for &seed in seeds {
             let scenario = SCENARIOS[seed % SCENARIOS.len()];
@@ -76,6 +87,7 @@ fn each_event_gets_the_old_routing_or_the_new() {
 }
 
 #[test]
+#[ignore = "runs seeds until each plant is found; run by tests/run unit"]
 fn planted_violations_are_found() {
     let mut brokers = Brokers::start(1);
     // Not every pair of files has a new failure or a removal. A seed can run only once on a broker.

@@ -25,20 +25,25 @@ const WAYS: [Way; 5] = [
 const TRIALS: [Trial; 3] = [Trial::Shadow, Trial::Canary, Trial::GuardedSwitch];
 const RUNS: [Run; 2] = [Run::Synchronous, Run::Asynchronous];
 
-/// No retained event shows any of these faults, so only a guard can find them.
-const EDITS: [Edit; 7] = [
+// No retained event shows any of these faults, so only a guard can find them.
+const FAILING: [Edit; 2] = [
     Edit::bad("fails", "failed on"),
     Edit::bad("fails-a-type", "events of one type").with_events(500),
+];
+const DIFFERING: [Edit; 2] = [
     Edit::bad("drops", "lost all"),
     Edit::bad("drifts", "had different results").with_drift(50),
-    Edit::bad("costs", "instructions").with_fuel(2),
+];
+const COSTLY: [Edit; 1] = [Edit::bad("costs", "instructions").with_fuel(2)];
+const GOOD: [Edit; 2] = [
     Edit::good("drifts"),
     Edit::good("harmless").with_drift(1).with_fuel(2),
 ];
 
 fn cases(is_whole: bool) -> Vec<Case> {
     let mut cases = Vec::new();
-    for (edit_index, edit) in EDITS.into_iter().enumerate() {
+    let edits = [&FAILING[..], &DIFFERING, &COSTLY, &GOOD].concat();
+    for (edit_index, edit) in edits.into_iter().enumerate() {
         for (way_index, way) in WAYS.into_iter().enumerate() {
             let kinds = TRIALS
                 .into_iter()
@@ -92,13 +97,36 @@ fn is_whole() -> bool {
     std::env::var("GUARD_TABLE").is_ok_and(|size| size == "whole")
 }
 
-#[test]
-fn an_edit_gets_the_same_verdict_through_every_way_in() {
+fn check_on_one_node(edits: &[Edit]) {
     let broker = Broker::start();
-    check(cases(is_whole()), &[broker.url().to_owned()]);
+
+    let mut cases = cases(is_whole());
+    cases.retain(|case| edits.contains(&case.edit));
+    check(cases, &[broker.url().to_owned()]);
 }
 
 #[test]
+fn an_edit_that_fails_is_rolled_back_through_every_way_in() {
+    check_on_one_node(&FAILING);
+}
+
+#[test]
+fn an_edit_that_loses_or_alters_events_is_rolled_back_through_every_way_in() {
+    check_on_one_node(&DIFFERING);
+}
+
+#[test]
+fn a_costly_edit_is_rolled_back_through_every_way_in() {
+    check_on_one_node(&COSTLY);
+}
+
+#[test]
+fn an_edit_within_its_limits_is_promoted_through_every_way_in() {
+    check_on_one_node(&GOOD);
+}
+
+#[test]
+#[ignore = "keeps three nodes busy for long; run by tests/run integration"]
 fn on_three_nodes_an_edit_gets_the_same_verdict_through_every_way_in() {
     let cluster = Cluster::start(3);
 

@@ -46,7 +46,7 @@ pub(super) enum Run {
     Asynchronous,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Edit {
     mode: &'static str,
     /// A part of the reason for its rollback, unless it is to be promoted.
