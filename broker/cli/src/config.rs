@@ -76,7 +76,7 @@ Examples:
   millrace config export > broker.json
   millrace config apply broker.json --dry-run
 
-The file wins over changes by hand, and versions switch at once, without a backtest or a guard.
+The file wins over edits by hand, and versions switch at once, without a backtest or a guard.
 `millrace apply` is the safe way for a broker with traffic.
 
 Resources that are not in the file are kept, unless --prune is given. Settings that the
@@ -92,7 +92,7 @@ is each pause that stays.")]
         /// Environment of a project file whose values `$var` takes
         #[arg(long, value_name = "NAME")]
         env: Option<String>,
-        /// Validate the file and list the changes without applying them
+        /// Validate the file and list the edits without applying them
         #[arg(long)]
         dry_run: bool,
         /// Delete resources that are not in the file, including queues and their messages; with a

@@ -14,7 +14,7 @@ Examples:
 const UPDATE: &str = "\
 Update the policies of a team.
 
-In a cluster this takes a few seconds, and returns once every node enforces the change.";
+In a cluster this takes a few seconds, and returns once every node enforces the edit.";
 
 #[derive(Debug, Args)]
 pub(crate) struct TeamConfig {

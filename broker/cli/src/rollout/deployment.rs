@@ -182,7 +182,7 @@ pub(crate) struct RollbackArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints a line on every change. The exit code is 3 if the deployment is rolled back.")]
+Prints each step of its progress. The exit code is 3 if the deployment is rolled back.")]
 pub(crate) struct ProgressArgs {
     #[command(flatten)]
     selected: DeploymentArgs,

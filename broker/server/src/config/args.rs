@@ -38,7 +38,7 @@ pub(crate) struct ServeArgs {
     /// the format of `config export`
     ///
     /// The node applies the file at every start, before it reports ready. It creates and updates
-    /// resources but never deletes any. The file wins over changes by hand and open trials, unlike
+    /// resources but never deletes any. The file wins over edits by hand and open trials, unlike
     /// with `millrace apply`. If any part of the file is rejected, the node changes nothing and
     /// exits. All nodes of a cluster can use the same file.
     #[arg(long, value_name = "FILE", setting())]

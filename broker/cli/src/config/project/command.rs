@@ -121,7 +121,7 @@ Shows what the new routing would have done to recent events, by queue, and the f
 would change. It shows no secret and no value of an event. The policy `viewer` suffices for the
 fields; the impact also needs `topic:peek`, `plugin:use` and `lookup:use`.
 
-Exit codes: 0 with or without changes, 1 the broker refuses a change, 2 the file is invalid, 3 a
+Exit codes: 0 with or without edits, 1 the broker refuses an edit, 2 the file is invalid, 3 a
 conflict, an objection or a version that was rolled back, 5 --check has found something.
 
 Examples:
@@ -133,7 +133,7 @@ pub(crate) struct PlanArgs {
     /// Store new components and tables in the broker, so that they can be backtested
     #[arg(long)]
     upload: bool,
-    /// Exit with 5 if there are changes or drift
+    /// Exit with 5 if there are unapplied edits or drift
     #[arg(long)]
     check: bool,
     #[command(flatten)]
@@ -165,9 +165,9 @@ impl PlanArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Makes the changes that `plan` lists. The routing of connected topics changes as one unit: each event
+Applies the edits that `plan` lists. The routing of connected topics changes as one unit: each event
 gets the old or the new. With enough traffic that is a guarded canary, and a revert switches at
-once. Pauses, trials and other changes by hand are kept and reported. Only the project's own
+once. Pauses, trials and other edits by hand are kept and reported. Only the project's own
 resources are deleted, once all rollouts are promoted.
 The command can be interrupted, and a repeat finishes it.
 
@@ -181,7 +181,7 @@ Examples:
 pub(crate) struct ApplyArgs {
     #[command(flatten)]
     project: FileArgs,
-    /// Let the file win over changes by hand, or a rollback, in this resource, such as
+    /// Let the file win over edits by hand, or a rollback, in this resource, such as
     /// queue/orders; repeatable
     #[arg(long, value_name = "KIND/NAME")]
     overwrite: Vec<String>,

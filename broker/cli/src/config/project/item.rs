@@ -42,7 +42,7 @@ pub(super) enum Exit {
     Unsafe,
     /// A rollout has not ended yet.
     Running,
-    /// `plan --check` has found changes or drift.
+    /// `plan --check` has found unapplied edits or drift.
     Changes,
 }
 
