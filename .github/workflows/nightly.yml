@@ -44,11 +44,12 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       # The image lacks them, and the Rust client library's step lints it.
       - run: rustup component add clippy rustfmt
+      - run: rustup target add aarch64-apple-darwin
+        if: contains(matrix.share, 'macos')
       - uses: actions/setup-node@v4
         with:
           node-version: 26
       - uses: mamba-org/setup-micromamba@v2
-        if: contains(matrix.share, 'terraform') || contains(matrix.share, 'jq-cases') || contains(matrix.share, 'macos')
       - uses: Swatinem/rust-cache@v2
         with:
           shared-key: nightly
