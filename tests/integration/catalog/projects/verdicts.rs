@@ -160,6 +160,79 @@ fn events_altered_by_admission_are_unknown_and_get_a_guard() {
 }
 
 #[test]
+fn events_from_before_the_admission_are_judged_in_the_form_that_it_gives_them() {
+    let file = |admission: &str, rule: &str| {
+        let subscription = format!("orders/a: {{jq: '{rule}', to: {{queue: a}}}}");
+        with_admission(&routed(&[&subscription]), admission)
+    };
+    let (broker, project) = Checkout::applied(&routed(&["orders/a: {to: {queue: a}}"]));
+    publish_kind(&broker.client(), "order", 20);
+
+    // Another admission stores five more, and the one in force refuses the first two of all.
+    project.edit(&file("del(.card)", "."));
+    project.run("apply --now").ok();
+    publish_kind(&broker.client(), "order", 5);
+    let rename =
+        r#"if .card and .total < 2 then error("no") else {amount: (.amount // .total)} end"#;
+    project.edit(&file(rename, "."));
+    project.run("apply --now --accept guard_exceeded").ok();
+
+    // The new rule would fail on every stored form.
+    let halved = verdict(&project, &file(rename, "{half: (.amount / 2)}"), 0);
+    assert_eq!(table(&halved), json!([["a", 23, 23, 0, 0, 23]]));
+    assert_eq!(unknown(&halved), json!([["other_admission", 2]]));
+    assert_eq!(halved["objections"], json!([]));
+}
+
+#[test]
+fn a_plan_repeats_no_step_that_a_replaced_admission_has_taken() {
+    let file =
+        |admission: &str, subscription: &str| with_admission(&routed(&[subscription]), admission);
+    let all = "orders/a: {to: {queue: a}}";
+    let (broker, project) = Checkout::applied(&file(".total += 100", all));
+    publish_kind(&broker.client(), "order", 7);
+    let admission = ".total += 100 | del(.card)";
+    project.edit(&file(admission, all));
+    project.run("apply --now").ok();
+
+    let small = "orders/a: {jq: 'select(.total < 200)', to: {queue: a}}";
+    let filtered = verdict(&project, &file(admission, small), 0);
+    assert_eq!(filtered["impact"]["reached"], 7, "{filtered}");
+    assert_eq!(filtered["impact"]["nowhere"], 0, "{filtered}");
+}
+
+#[test]
+fn a_replay_needs_consent_to_send_what_the_admission_removes() {
+    let file = |start: u64, rule: &str| {
+        let late = format!(
+            "orders/late: {{run: from_events, start: {{sequence: {start}}}, jq: '{rule}', \
+             to: {{queue: b}}}}"
+        );
+        with_admission(&routed(&[&late]), "del(.card)")
+    };
+    let (broker, project) = Checkout::applied(&routed(&[]));
+    publish_kind(&broker.client(), "order", 4);
+    project.edit(&with_admission(&routed(&[]), "del(.card)"));
+    project.run("apply --now").ok();
+    publish_kind(&broker.client(), "order", 3);
+
+    let later = verdict(&project, &file(5, "."), 0)["warnings"].to_string();
+    assert_contains(&later, "it sends 3 messages");
+    assert!(!later.contains("as stored"), "{later}");
+
+    let redacted = verdict(&project, &file(1, "{total}"), 0)["warnings"].to_string();
+    assert_contains_all(&redacted, &["it sends 7 messages", "are sent as stored"]);
+
+    project.edit(&file(1, "{number: .card}"));
+    let refusal = project.run("apply").exits(3).stderr;
+    assert_contains_all(&refusal, &["sends 4 stored events", "exposed:orders/late"]);
+    project.run("apply --accept exposed:orders/late").ok();
+
+    let replay = broker.cli("subscription replay orders late --from 1").run();
+    assert_contains(&replay.exits(0).stderr, "replayed as they are stored");
+}
+
+#[test]
 fn a_missing_right_is_counted_and_hides_the_names() {
     let old = routed(&[
         &of_type("order"),

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Name;
 use crate::client::response::{Cursor, decode};
 use crate::client::{Client, Endpoint};
-use crate::failure::Usage;
+use crate::failure::{self, Usage};
 use crate::input::values::Start;
 use crate::output::Output;
 use crate::resource::Fields;
@@ -80,6 +80,15 @@ impl ReplayArgs {
         let Name { topic, name } = &self.name;
         let Cursor { next, lag, .. } = decode(&response)?;
         let sentence = format!("{topic}/{name} resumes at event {next}; events remaining: {lag}");
+
+        // The caller may lack the right to read the topic.
+        let settings = client.get(Endpoint::of(["v1", "topics", topic])).await;
+        if settings.is_ok_and(|settings| !settings["admission"].is_null()) {
+            failure::note(
+                "events are replayed as they are stored: those from before an edit of the \
+                 admission still have what it now removes",
+            );
+        }
         out.done(&sentence, &response)
     }
 }

@@ -3,9 +3,11 @@
 //! The work belongs to one request, and runs in short turns in the lane of searches. It ends when
 //! the client leaves, and reports what it had no time for.
 
+mod outdated;
 mod sample;
 pub(in crate::rollout) mod tally;
 mod topic;
+mod withheld;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! Rehearsals: stored events run through a whole routing, and nothing is delivered, counted or
 //! logged.
 
+pub(in crate::rollout) mod admissions;
 pub(in crate::rollout) mod passage;
 pub(in crate::rollout) mod reach;
 pub(in crate::rollout) mod sides;

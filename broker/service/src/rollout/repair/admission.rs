@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use millrace_model::Pipeline;
 use millrace_model::catalog::{RoutingChange, TopicRoute};
-use millrace_model::config::canary::Canary;
 use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::messaging::output::{self, UNTOUCHED};
 use millrace_model::rollout::change::{Acceptance, AdmissionChoice, ChangeState, Side};
@@ -14,6 +13,7 @@ use millrace_model::router::Admitted;
 use super::history::Published;
 use super::outputs::Input;
 use super::scope::Scope;
+use crate::rollout::rehearse::rehearsal::admissions::AdmissionHistory;
 use crate::rollout::rehearse::rehearsal::sides::with_admission;
 use crate::rollout::rehearse::rehearsal::{Batch, Rehearsal};
 use crate::{Context, ServiceError};
@@ -28,31 +28,22 @@ pub(super) struct Readmitted {
     pub(super) is_undecided: bool,
 }
 
-/// The admissions that one topic has had.
+/// Runs the admissions that one topic has had.
 pub(super) struct Admissions<'a> {
     context: &'a Context,
     scope: &'a Scope,
     route: &'a Arc<TopicRoute>,
-    /// The changes that have altered it, with the old and the new admission.
-    changes: Vec<(&'a RoutingChange, [&'a [PluginBinding]; 2])>,
+    history: AdmissionHistory<'a>,
     rehearsals: Vec<(Pipeline, Rehearsal)>,
 }
 
 impl<'a> Admissions<'a> {
     pub(super) fn new(context: &'a Context, scope: &'a Scope, route: &'a Arc<TopicRoute>) -> Self {
-        let changes = scope
-            .catalog
-            .changes
-            .of(scope.account)
-            .filter_map(|change| {
-                let member = change.members.get(&route.topic.admission_id())?;
-                Some((&**change, member.admissions()?))
-            });
         Self {
             context,
             scope,
             route,
-            changes: changes.collect(),
+            history: AdmissionHistory::of(&scope.catalog, &route.topic),
             rehearsals: Vec::new(),
         }
     }
@@ -63,7 +54,8 @@ impl<'a> Admissions<'a> {
 
     /// Returns whether the redo is that of an edit of this admission.
     pub(super) fn is_edited(&self) -> bool {
-        self.changes
+        self.history
+            .changes
             .iter()
             .any(|(change, _)| self.is_redone(change))
     }
@@ -77,36 +69,17 @@ impl<'a> Admissions<'a> {
     /// Returns whether the redo is that of an edit of this admission, and plugins that are no
     /// longer in force have stored an event.
     pub(super) fn is_stored_by_replaced(&self, acceptance: Acceptance) -> bool {
-        let storing = self.is_edited().then(|| self.storing(acceptance)).flatten();
+        let storing = self
+            .is_edited()
+            .then(|| self.history.storing(acceptance))
+            .flatten();
         storing.is_some_and(|stages| !stages.is_empty() && stages[..] != *self.in_force())
-    }
-
-    /// Returns the admission that has stored an event, if that is known.
-    fn storing(&self, acceptance: Acceptance) -> Option<Pipeline> {
-        let open = self.changes.iter().find(|(change, _)| {
-            (change.opened.revision..change.latest.revision).contains(&acceptance.revision)
-        });
-        if let Some((change, sides)) = open {
-            return Some(sides[change.side_of(acceptance) as usize].into());
-        }
-
-        let history = self.route.topic.history();
-        let mut deployments = history.iter();
-        match deployments.rfind(|deployment| deployment.revision <= acceptance.revision) {
-            Some(then) if then.canary.as_ref().is_none_or(Canary::is_shadow) => {
-                Some(then.pipeline.clone())
-            }
-            None if history.first().is_none_or(|first| first.number == 1) => {
-                Some(Pipeline::default())
-            }
-            _ => None,
-        }
     }
 
     /// Returns whether a mistaken admission has stored the event. What it did cannot be undone, and
     /// the routing in force may not understand the result.
     fn is_stored_by_mistake(&self, acceptance: Acceptance, storing: Option<&Pipeline>) -> bool {
-        self.changes.iter().any(|(change, [_, new])| {
+        self.history.changes.iter().any(|(change, [_, new])| {
             let mut mistakes = self.scope.mistakes.iter();
             let is_mistake = change.state == ChangeState::RolledBack
                 || mistakes.any(|mistake| {
@@ -124,7 +97,7 @@ impl<'a> Admissions<'a> {
         published: Published<'_>,
         stored: &Input,
     ) -> Result<Readmitted, ServiceError> {
-        let storing = self.storing(published.acceptance);
+        let storing = self.history.storing(published.acceptance);
         let choice = self.scope.request.admission;
         let is_current = storing
             .as_ref()
@@ -166,7 +139,7 @@ impl<'a> Admissions<'a> {
             })
         };
 
-        let storing = (!corrected.is_empty()).then(|| self.storing(acceptance));
+        let storing = (!corrected.is_empty()).then(|| self.history.storing(acceptance));
         if !has_other_secret(&storing.flatten().unwrap_or_default(), self.in_force()) {
             return false;
         }
@@ -191,12 +164,12 @@ impl<'a> Admissions<'a> {
         change: &RoutingChange,
         published: Published<'_>,
     ) -> Result<bool, ServiceError> {
-        let mut changes = self.changes.iter();
+        let mut changes = self.history.changes.iter();
         let Some(&(_, [old, new])) = changes.find(|(other, _)| other.number == change.number)
         else {
             return Ok(false);
         };
-        let storing = self.storing(published.acceptance);
+        let storing = self.history.storing(published.acceptance);
         if storing
             .as_ref()
             .is_some_and(|stages| stages[..] == *self.in_force())

@@ -61,18 +61,7 @@ impl Rollout<'_> {
             .await?;
         let lag = (status.last + 1).saturating_sub(status.cursor.next);
 
-        let mut has_old_backlog = false;
-        if lag > 0
-            && let Some(admission) = topic.history().last()
-        {
-            let page = messaging
-                .retained_page(topic, EventsWanted::Following(admission.revision), 1)
-                .await?;
-            has_old_backlog = page
-                .events
-                .first()
-                .is_none_or(|first| status.cursor.next < first.sequence);
-        }
+        let has_old_backlog = lag > 0 && self.precedes_admission(topic, status.cursor.next).await?;
 
         let progress = match &status.cursor.obstacle {
             Some(obstacle) if obstacle.plugin.is_some() => Progress::Stopped,
@@ -88,6 +77,36 @@ impl Rollout<'_> {
         })
     }
 
+    /// Returns whether a retained event is older than the last edit of the topic's admission.
+    async fn precedes_admission(self, topic: &Topic, sequence: u64) -> Result<bool, ServiceError> {
+        let Some(revision) = topic.history().last().map(|admission| admission.revision) else {
+            return Ok(false);
+        };
+
+        let wanted = EventsWanted::Following(revision);
+        let page = self.messaging().retained_page(topic, wanted, 1).await?;
+        let first = page.events.first();
+        Ok(first.is_none_or(|first| sequence < first.sequence))
+    }
+
+    /// Returns whether a replay from a retained event would send some that the new side's admission
+    /// has not seen.
+    async fn bypasses_admission(
+        self,
+        sides: &Sides,
+        topic: &Topic,
+        sequence: u64,
+    ) -> Result<bool, ServiceError> {
+        let new_route = sides.catalogs[1].topics.get(&topic.name);
+        let admission = new_route.map_or(&[][..], |new| new.topic.settings.config.stages());
+        if admission.is_empty() {
+            return Ok(false);
+        }
+
+        Ok(admission != topic.settings.config.stages()
+            || self.precedes_admission(topic, sequence).await?)
+    }
+
     /// Warns of parked and retained events that would get the new routing later.
     pub(super) async fn warn_of_stored_events(
         self,
@@ -95,7 +114,8 @@ impl Rollout<'_> {
         remarks: &mut Remarks,
     ) -> Result<(), ServiceError> {
         let context = self.context.unscoped();
-        let messaging = self.with(&context).messaging();
+        let unscoped = self.with(&context);
+        let messaging = unscoped.messaging();
         let rewriters = rewriters(subject);
 
         for member in &subject.members {
@@ -111,12 +131,20 @@ impl Rollout<'_> {
             {
                 let range = messaging.resolve_start(route, start).await?;
                 let events = (range.last + 1).saturating_sub(range.first);
-                let detail = format!(
+                let mut detail = format!(
                     "its `start` is a replay of up to {}, which begins at the promotion{}",
                     count(events, "earlier event"),
                     describe_sent(subject.tally.starts.get(&member.id), events)
                 );
+
+                let bypasses =
+                    unscoped.bypasses_admission(subject.sides, &route.topic, range.first);
+                if events > 0 && bypasses.await? {
+                    detail += "; events from before the last edit of the admission are sent as \
+                               stored";
+                }
                 remarks.warn(member, RemarkCode::Replay, detail);
+                object_to_exposure(subject, member, remarks);
             }
 
             if !member.changes_version() {
@@ -141,6 +169,22 @@ impl Rollout<'_> {
         }
         Ok(())
     }
+}
+
+fn object_to_exposure(subject: &Subject<'_>, member: &Member<'_>, remarks: &mut Remarks) {
+    let started = subject.tally.starts.get(&member.id);
+    let exposed = started.map_or(0, |started| started.exposed);
+    if exposed == 0 {
+        return;
+    }
+
+    let detail = format!(
+        "its `start` sends {} with values that the admission now removes or replaces: start \
+         later, or repeat the admission's rule in this subscription",
+        count(exposed, "stored event")
+    );
+    let consent = format!("exposed:{}", member.name.short().path());
+    remarks.object(subject, member, RemarkCode::Exposed, consent, detail);
 }
 
 /// Says how many messages a replay of so many `events` sends, as far as they were compared.

@@ -35,6 +35,17 @@ pub(super) struct Sampled {
     pub(super) stored: Bytes,
     /// Whether it was only taken for its type.
     pub(super) is_rare: bool,
+    pub(super) stored_by: StoredBy,
+}
+
+/// The admission that has stored an event.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum StoredBy {
+    /// The one in force, or an unknown one.
+    Current,
+    /// None had run, so the event is as it was published.
+    Nothing,
+    Replaced,
 }
 
 pub(super) struct Sample {
@@ -148,6 +159,7 @@ impl Sample {
                     event,
                     stored,
                     is_rare,
+                    stored_by: StoredBy::Current,
                 });
             }
         }

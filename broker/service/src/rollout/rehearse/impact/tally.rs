@@ -37,6 +37,8 @@ pub(in crate::rollout) struct Rates {
 pub(in crate::rollout) struct Started {
     pub(in crate::rollout) events: u64,
     pub(in crate::rollout) messages: u64,
+    /// The events whose messages have a value that the admission in force withholds.
+    pub(in crate::rollout) exposed: u64,
 }
 
 /// The most types whose losses are told apart in one queue.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::jobs::cursor::Start;
@@ -11,10 +12,12 @@ use millrace_model::messaging::output;
 use millrace_model::observe::printout::Printouts;
 use millrace_model::rollout::change::Side;
 use millrace_model::router::{PlanScope, Rejection, TopicRules};
-use millrace_model::{Plan, Problem, SubscriptionId, Timestamp};
+use millrace_model::{Event, Plan, Problem, SubscriptionId, Timestamp};
 
+use super::outdated::{self, Today};
 use super::sample::{Sample, Sampled};
 use super::tally::{Started, Tally};
+use super::withheld;
 use crate::messaging::replan::SLICE_EVENTS;
 use crate::messaging::retained::SequenceRange;
 use crate::rollout::rehearse::rehearsal::passage::{Accepted, Passage, Visit, accept};
@@ -137,7 +140,7 @@ impl TopicRun {
             .front()
             .map(|sampled| sampled.accepted_at);
         if next_time.is_none() && !self.sample.is_window_read() {
-            return self.sample.read(messaging, &self.topic).await;
+            return self.read(messaging).await;
         }
         if self.fire_next(routings, tally, next_time).await? {
             self.since_check += 1;
@@ -156,6 +159,16 @@ impl TopicRun {
         let batch = Vec::from_iter(self.sample.pending.drain(..count));
         self.since_check += count;
         self.compare(routings, tally, &batch).await
+    }
+
+    async fn read(&mut self, messaging: Messaging<'_>) -> Result<(), ServiceError> {
+        self.sample.read(messaging, &self.topic).await?;
+        if self.readmits {
+            return Ok(());
+        }
+
+        let catalog = &self.sides.catalogs[0];
+        outdated::mark(messaging, catalog, &self.topic, &mut self.sample.pending).await
     }
 
     /// Counts the events that were not compared.
@@ -228,8 +241,19 @@ impl TopicRun {
         for sampled in batch {
             self.compared += 1;
             self.latest = (sampled.sequence, time);
-            let old = self.admit(&routings.sides[0], Side::Old, sampled).await?;
-            let new = self.admit(&routings.sides[1], Side::New, sampled).await?;
+            let today = outdated::today(&routings.sides[0], &self.topic.name, sampled).await?;
+            let form = match &today {
+                Today::Same => (&sampled.event, &sampled.stored),
+                Today::Altered(event, stored) => (event, stored),
+                Today::Refused => {
+                    self.unchecked += 1;
+                    tally.impact.unknown.add(UnknownReason::OtherAdmission, 1);
+                    continue;
+                }
+            };
+
+            let old = self.admit(routings, Side::Old, form, time).await?;
+            let new = self.admit(routings, Side::New, form, time).await?;
 
             // If the old admission alters its own result, that is no stand-in for what was
             // published.
@@ -276,10 +300,12 @@ impl TopicRun {
     /// Runs the admission and the checks of one side, where the change alters them.
     async fn admit(
         &self,
-        rehearsal: &Rehearsal,
+        routings: &Routings,
         side: Side,
-        sampled: &Sampled,
+        (event, stored): (&Event, &Bytes),
+        accepted_at: Timestamp,
     ) -> Result<Accepted, ServiceError> {
+        let rehearsal = &routings.sides[side as usize];
         let topic = &self.topic.name;
         if !rehearsal.catalog.topics.contains_key(topic) {
             let why = Problem::new("", "topic_not_found", "the change removes the topic");
@@ -288,11 +314,11 @@ impl TopicRun {
 
         let mut admitted = Ok(None);
         if self.readmits {
-            let batch = Batch::of_one(topic, &sampled.event, sampled.accepted_at);
+            let batch = Batch::of_one(topic, event, accepted_at);
             admitted = rehearsal.admit(batch).await?;
         }
         let rules = self.rules[side as usize].as_deref();
-        Ok(accept(admitted, (&sampled.event, &sampled.stored), rules).await)
+        Ok(accept(admitted, (event, stored), rules).await)
     }
 
     /// Returns a passage that has only the decision of the topic itself.
@@ -333,14 +359,22 @@ impl TopicRun {
             .into_iter()
             .chain(route.asynchronous_subscriptions().map(Some))
         {
+            let start = asynchronous.and_then(|cursor| self.start_of(cursor));
             let mut events = Vec::new();
             let mut open = Vec::new();
             for ((passage, input), sampled) in passages.iter_mut().zip(inputs).zip(batch) {
-                if let Ok((event, stored)) = input
+                if let Ok((event, admitted)) = input
                     && !passage.outcome.is_refused
                 {
+                    // A replay sends an event as it is stored, whatever admission is in force.
+                    let (event, stored) = match start {
+                        Some((_, start)) if !is_before(sampled, start) => {
+                            (&sampled.event, &sampled.stored)
+                        }
+                        _ => (event, admitted),
+                    };
                     events.push(event.clone());
-                    open.push((passage, stored, sampled));
+                    open.push((passage, stored, admitted, sampled));
                 }
             }
 
@@ -353,8 +387,7 @@ impl TopicRun {
                 .cloned()
                 .map_or(PlanScope::Topic, PlanScope::Repeat);
             let plans = rehearsal.plan(batch, scope).await?;
-            let start = asynchronous.and_then(|cursor| self.start_of(cursor));
-            for ((passage, stored, sampled), mut plan) in open.into_iter().zip(plans) {
+            for ((passage, stored, admitted, sampled), mut plan) in open.into_iter().zip(plans) {
                 // An event before the start still shows whether the plugins work.
                 if let Some((id, start)) = start {
                     if is_before(sampled, start) {
@@ -363,6 +396,8 @@ impl TopicRun {
                         let started = starts.entry(id).or_default();
                         started.events += 1;
                         started.messages += plan.deliveries.len() as u64;
+                        started.exposed +=
+                            u64::from(withheld::is_delivered(&plan, stored, admitted));
                     }
                 }
                 passage.add_plan(self.sides.account, &plan, stored);
