@@ -7,7 +7,7 @@ use millrace_tests::{
 };
 use serde_json::{Value, json};
 
-use crate::scene::{jq, queue, subscribe, topic};
+use crate::scene::{create_token, jq, queue, subscribe, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -116,6 +116,38 @@ fn changed_fields_are_reported_until_they_are_back() {
 
     publish_all(&client, "orders", "placed", (0..100).map(order));
     await_findings(&client, "field_changed", 0);
+}
+
+#[test]
+fn a_team_behind_a_hidden_topic_learns_of_changed_fields_in_the_events_that_it_gets() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queue(&client, "billing");
+    topic(&client, "loans");
+    topic(&client, "billing");
+    let onward = json!({"filter": {"match": {"type": ["repaid"]}}, "to": {"topic": "billing"}});
+    subscribe(&client, "loans", "onward", &onward);
+    let rule = json!({"plugin": jq("{region}"), "to": {"queue": "billing"}});
+    subscribe(&client, "billing", "shape", &rule);
+
+    let own = json!({"actions": ["*"], "resources": ["topic/billing", "subscription/billing/*"]});
+    client.create("/v1/policies/billing", &json!({"statements": [own]}));
+    client.create("/v1/users/bob", &json!({"policies": ["billing"]}));
+    let team = client.with_token(&create_token(&client, "bob"));
+
+    // The first type reaches no rule that reads the field.
+    for kind in ["applied", "repaid"] {
+        publish_all(&client, "loans", kind, (0..100).map(order));
+        publish_all(&client, "loans", kind, (0..30).map(changed_order));
+    }
+
+    let told = json!(await_findings(&team, "field_changed", 1)).to_string();
+    assert_contains_all(&told, &["topic billing", "billing/shape", "repaid"]);
+    assert!(!told.contains("loans") && !told.contains("/shop"), "{told}");
+
+    let all = findings(&client, "field_changed");
+    assert_eq!(all.len(), 1, "{all:?}");
+    assert_contains_all(&all[0].to_string(), &["topic loans", "repaid"]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use millrace_model::Advice;
 use millrace_model::catalog::Topic;
-use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
+use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
 
 use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings, WAIT_MAX};
@@ -23,13 +23,21 @@ impl Observe<'_> {
         let counts = self.state.field_changes.counts();
         let mut findings = Vec::new();
         let mut omitted = 0;
-        for topic in self.visible_topics(scope, |topic| counts.contains_key(&topic.id)) {
+        let topics = scope.catalog.topics.values().map(|route| &*route.topic);
+        for topic in topics.filter(|topic| counts.contains_key(&topic.id)) {
+            let resource = Resource::Topic(topic.name.as_str());
+            let is_visible = self.auth().may_get(scope.principal, resource);
             let changes = self.state.field_changes.of(topic.id);
-            omitted += changes.len().saturating_sub(CHANGES_MAX);
-            for change in changes.iter().take(CHANGES_MAX) {
+            let mut found = Vec::from_iter(changes.iter().filter_map(|change| {
+                if !is_visible {
+                    return self.changed_input(scope, topic, change);
+                }
                 let changed = self.changed_events(scope, topic, change);
-                findings.push(changed.about(Object::Topic, topic.name.as_str()));
-            }
+                Some(changed.about(Object::Topic, topic.name.as_str()))
+            }));
+
+            omitted += found.split_off(found.len().min(CHANGES_MAX)).len();
+            findings.extend(found);
         }
 
         omitted += findings.split_off(findings.len().min(EXAMINED_MAX)).len();
@@ -82,6 +90,46 @@ impl Observe<'_> {
         );
         finding(Cause::FieldChanged, Severity::Warn, text, evidence)
             .with(Advice::new(&fix, [explain]))
+    }
+
+    /// Tells the caller of a change in a hidden topic, if the events go on to a rule that the caller
+    /// sees and that was not edited since.
+    fn changed_input(
+        self,
+        scope: DiagnosisContext<'_>,
+        hidden: &Topic,
+        change: &Change,
+    ) -> Option<ResourceFinding> {
+        let Deviation::Field { readers, .. } = &change.deviation else {
+            return None;
+        };
+        let (topic, rule) = readers.iter().find_map(|reader| {
+            let topic = reader.topic.short(self.context.account());
+            let resource = Resource::Topic(topic.as_str());
+            let is_concerned = topic != hidden.name
+                && !change.is_answered_by(reader)
+                && self.auth().may_get(scope.principal, resource);
+            let rule = is_concerned.then(|| self.reader_name(scope, reader))??;
+            Some((topic, rule))
+        })?;
+
+        let text = format!("topic {topic}: {}", change.describe_briefly());
+        let evidence = Evidence {
+            ratio: Some(change.share),
+            cause: Some(text.clone()),
+            names: vec![rule.clone()],
+            ..Evidence::default()
+        };
+        let fix = format!(
+            "It is read by {rule}, so these events may be misrouted. They come from a topic that \
+             you may not see: ask its owners, or change the rule and redo that change."
+        );
+        let changed = finding(Cause::FieldChanged, Severity::Warn, text, evidence);
+        Some(
+            changed
+                .with(Advice::new(&fix, []))
+                .about(Object::Topic, topic.as_str()),
+        )
     }
 
     /// Returns `TOPIC/SUBSCRIPTION` or `TOPIC/@admission`, if the caller may see that.

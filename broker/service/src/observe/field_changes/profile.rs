@@ -69,6 +69,15 @@ struct Sighting {
 impl Change {
     /// A sentence without its end. It has no value of the data.
     pub(in crate::observe) fn describe(&self) -> String {
+        let Sighting {
+            sequence, source, ..
+        } = &self.first;
+        let start = self.describe_briefly();
+        format!("{start} in event {sequence}, from source {source:?}")
+    }
+
+    /// The same without the first event, for those who may not see its topic.
+    pub(in crate::observe) fn describe_briefly(&self) -> String {
         let percent = (self.share * 100.0).round();
         let events = format!("{percent} % of the recent events of type {:?}", self.kind);
         let what = match &self.deviation {
@@ -80,23 +89,21 @@ impl Change {
             },
             Deviation::Schema => format!("{events} violate the schema"),
         };
-
-        let Sighting {
-            sequence,
-            at,
-            source,
-        } = &self.first;
-        format!("{what}; first seen at {at} in event {sequence}, from source {source:?}")
+        format!("{what}; first seen at {}", self.first.at)
     }
 
     /// Whether each rule that reads the field was edited after the change, and so may expect it.
     pub(in crate::observe) fn is_answered(&self) -> bool {
         match &self.deviation {
-            Deviation::Field { readers, .. } => readers
-                .iter()
-                .all(|reader| reader.edited_at > self.first.at),
+            Deviation::Field { readers, .. } => {
+                readers.iter().all(|reader| self.is_answered_by(reader))
+            }
             Deviation::Schema => false,
         }
+    }
+
+    pub(in crate::observe) fn is_answered_by(&self, reader: &Reader) -> bool {
+        reader.edited_at > self.first.at
     }
 
     /// The sequence of the first sampled event that deviates.

@@ -8,6 +8,7 @@ use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::config::topic::SchemaMode;
 use millrace_model::filter::{Budget, PropertyPaths, Scope};
+use millrace_model::rollout::change::MemberName;
 use millrace_model::{Catalog, Event, Filter, Name, Revision, SubscriptionId, Timestamp};
 
 use super::field::Field;
@@ -28,9 +29,11 @@ pub(in crate::observe) struct Reader {
     pub(in crate::observe) subscription: Option<Name>,
     /// When its filter or its stages were last edited.
     pub(super) edited_at: Timestamp,
-    /// The filter that an event must pass to reach the rule.
-    gate: Option<Arc<Filter>>,
+    /// An event must pass one filter of each gate to reach the rule.
+    gates: Vec<Gate>,
 }
+
+type Gate = Arc<[Arc<Filter>]>;
 
 /// The rules that the events of one topic meet.
 pub(super) struct Rules {
@@ -57,7 +60,7 @@ impl Rules {
             topic: topic.name.clone(),
             subscription: None,
             edited_at: last_deployment.map_or(topic.settings.updated_at, |last| last.at),
-            gate: None,
+            gates: Vec::new(),
         };
         rules.add_stages(config.stages(), &admission);
 
@@ -68,13 +71,15 @@ impl Rules {
         }
 
         // Rules of other accounts are skipped.
+        let entrances = entrances(catalog, route);
         let mut seen = BTreeSet::from([&topic.name]);
         let mut pending = vec![route];
         while let Some(next) = pending.pop() {
             for subscription in next.subscriptions.values() {
                 let former = former_states.get(&subscription.id);
                 let edited_at = last_edit(subscription, former.map_or(&[], Vec::as_slice));
-                rules.add_subscription(&next.topic.name, subscription, edited_at);
+                let entrance = entrances.get(&next.topic.name);
+                rules.add_subscription(&next.topic.name, entrance, subscription, edited_at);
                 for destination in subscription.settings.config.all_destinations() {
                     if let DestinationRef::Topic(name) = destination
                         && name.account() == topic.name.account()
@@ -99,6 +104,7 @@ impl Rules {
     fn add_subscription(
         &mut self,
         topic: &Name,
+        entrance: Option<&Gate>,
         subscription: &Subscription,
         edited_at: Timestamp,
     ) {
@@ -106,16 +112,15 @@ impl Rules {
             return;
         }
         let config = &subscription.settings.config;
-        let filter = config.filter.as_ref();
-        let filter = filter.and_then(|filter| Filter::compile(filter).ok());
+        let filter = compiled_filter(subscription);
         let mut reader = Reader {
             topic: topic.clone(),
             subscription: Some(subscription.name.clone()),
             edited_at,
-            gate: None,
+            gates: Vec::from_iter(entrance.cloned()),
         };
 
-        for (scope, path) in filter.iter().flat_map(Filter::needed_properties) {
+        for (scope, path) in filter.iter().flat_map(|filter| filter.needed_properties()) {
             match scope {
                 Scope::Attributes => self.add(Field::Attribute(path.into()), &reader),
                 Scope::Data => self.add(Field::Data(path.into()), &reader),
@@ -123,7 +128,9 @@ impl Rules {
             }
         }
 
-        reader.gate = filter.map(Arc::new);
+        reader
+            .gates
+            .extend(filter.map(|filter| Gate::from([filter])));
         self.add_stages(config.stages(), &reader);
     }
 
@@ -148,6 +155,35 @@ impl Rules {
     }
 }
 
+fn compiled_filter(subscription: &Subscription) -> Option<Arc<Filter>> {
+    let filter = subscription.settings.config.filter.as_ref()?;
+    Filter::compile(filter).ok().map(Arc::new)
+}
+
+/// Returns, for each topic behind `route`, the filters of its subscriptions that lead there. A topic
+/// is missing if one of these has no filter.
+fn entrances<'c>(catalog: &'c Catalog, route: &TopicRoute) -> BTreeMap<&'c Name, Gate> {
+    let mut filters = BTreeMap::<&Name, Vec<Option<Arc<Filter>>>>::new();
+    for subscription in route.subscriptions.values() {
+        let member = MemberName::new(&route.topic.name, Some(&subscription.name));
+        let behind = catalog.downstream([&member].into_iter());
+        if behind.is_empty() {
+            continue;
+        }
+
+        let filter = compiled_filter(subscription);
+        for topic in behind {
+            filters.entry(topic).or_default().push(filter.clone());
+        }
+    }
+
+    let gates = filters.into_iter().filter_map(|(topic, filters)| {
+        let gate: Option<Gate> = filters.into_iter().collect();
+        Some((topic, gate?))
+    });
+    gates.collect()
+}
+
 /// Returns since when a subscription has its filter and stages. `former_states` are oldest first.
 fn last_edit(subscription: &Subscription, former_states: &[&Subscription]) -> Timestamp {
     let config = &subscription.settings.config;
@@ -166,15 +202,16 @@ pub(super) fn reached<'r>(
     event: &'r Event,
 ) -> impl Iterator<Item = &'r Reader> {
     let mut budget = Budget::new(FILTER_STEPS);
-    readers.iter().filter(move |reader| {
-        let Some(gate) = &reader.gate else {
-            return true;
-        };
-        let paths = PropertyPaths::of([&**gate]);
+    let mut may_pass = move |filter: &Arc<Filter>| {
+        let paths = PropertyPaths::of([&**filter]);
         if budget.spend(paths.read_steps(event)).is_err() {
             return true;
         }
-        gate.matches_with(event, || paths.read(event), &mut budget) != Ok(false)
+        filter.matches_with(event, || paths.read(event), &mut budget) != Ok(false)
+    };
+    readers.iter().filter(move |reader| {
+        let mut gates = reader.gates.iter();
+        gates.all(|gate| gate.iter().any(&mut may_pass))
     })
 }
 
