@@ -58,6 +58,34 @@ fn follow(project: &Checkout, results: &Value, option: &str) -> Value {
 }
 
 #[test]
+fn a_redo_names_the_change_that_corrects_the_events_after_a_further_edit() {
+    let file = |rule: &str| routed(&[&format!("orders/a: {{jq: '{rule}', to: {{queue: a}}}}")]);
+
+    for (first, next) in [("2 --mistake", "4 --fix"), ("4 --fix", "2 --mistake")] {
+        let (broker, project) = Checkout::applied(&file("{total}"));
+        let client = broker.client();
+        for rule in [
+            "{total: (.total + 100)}",
+            r#"{total: (.total + 100), currency: "EUR"}"#,
+        ] {
+            project.edit(&file(rule));
+            project.run("apply --now").ok();
+            publish_kind(&client, "order", 2);
+        }
+        project.edit(&file(r#"{total, currency: "EUR"}"#));
+        project.run("apply --now").ok();
+
+        let results = redo(&project, first);
+        assert_eq!(results["changed"], 2, "{results}");
+        follow(&project, &results, next);
+
+        let mut totals: Vec<u64> = serde_json::from_value(fields(&client, "a", "total")).unwrap();
+        totals.sort_unstable();
+        assert_eq!(totals, [0, 0, 1, 1], "{first}");
+    }
+}
+
+#[test]
 fn a_redo_deletes_what_nothing_replaces_only_with_consent() {
     let export = "orders/export: {to: {queue: c}}";
     let (broker, project) = Checkout::applied(&routed(&[&by_size(9, "."), export]));

@@ -1,6 +1,7 @@
 //! `millrace redo`: takes the steps of a redo, and reports their sums.
 
 pub(in crate::config::project) mod advice;
+mod neighbours;
 mod older;
 mod results;
 mod subject;
@@ -115,7 +116,17 @@ impl RedoArgs {
                 Err(advice::explain(&client, &subject, &self, error))
             }
             outcome => {
-                self.report(&client, out, &subject, &results, outcome.is_ok())?;
+                let mut neighbours = Vec::new();
+                if results.unknown.has("edited") {
+                    let find =
+                        async |client: &mut Client| neighbours::find(client, &subject, &self).await;
+                    // Advice must not hide the results.
+                    let found = in_account(&mut client, subject.account.as_ref(), find).await;
+                    neighbours = found.unwrap_or_default();
+                }
+
+                let ways_on = advice::ways_on(&client, &subject, &self, &results, &neighbours);
+                self.report(out, &subject, &results, &ways_on, outcome.is_ok())?;
                 let note = async |client: &mut Client| results.note_pushes(client).await;
                 in_account(&mut client, subject.account.as_ref(), note).await;
                 outcome
@@ -125,13 +136,12 @@ impl RedoArgs {
 
     fn report(
         &self,
-        client: &Client,
         out: Output,
         subject: &Subject,
         results: &Results,
+        ways_on: &[advice::WayOn],
         is_finished: bool,
     ) -> Result<()> {
-        let ways_on = advice::ways_on(client, subject, self, results);
         if out.is_json() {
             let mut report = json!(results);
             report["change"] = json!(subject.numbers.first());

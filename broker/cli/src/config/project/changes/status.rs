@@ -159,6 +159,15 @@ impl ChangeStatus {
             .any(|member| names.contains(&member.name))
     }
 
+    /// The names of the members that both sides have; in a list, among the first ten.
+    pub(super) fn edited_members(&self) -> impl Iterator<Item = &str> {
+        let edited = self
+            .members
+            .iter()
+            .filter(|member| member.effect == "changed");
+        edited.map(|member| member.name.as_str())
+    }
+
     /// Describes the state, as in "canary at 10 %".
     pub(in crate::config::project) fn phase(&self) -> String {
         match (self.state, self.mode.as_str()) {

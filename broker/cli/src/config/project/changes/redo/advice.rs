@@ -89,9 +89,10 @@ pub(super) fn ways_on(
     subject: &Subject,
     args: &RedoArgs,
     results: &Results,
+    neighbours: &[u64],
 ) -> Vec<WayOn> {
     let has = |reason| results.unknown.has(reason);
-    let mut ways = Vec::new();
+    let mut ways = Vec::from_iter(redo_of_neighbours(client, subject, args, neighbours));
     let mut add = |is_needed: bool, effect, options: &[&str]| {
         if is_needed {
             let commands = commands(client, subject, args, options);
@@ -122,7 +123,8 @@ pub(super) fn ways_on(
     add(
         !since.is_empty(),
         "to give every event from the first of those on the version in force, with the edits that \
-         were made since (try --dry-run first)",
+         were made since, also the events that were right (try --dry-run first; it needs `peek` on \
+         their topics)",
         &["--from", since],
     );
     add(
@@ -162,6 +164,28 @@ pub(super) fn ways_on(
         &[],
     );
     ways
+}
+
+/// Suggests the redo from the other end of a mistake. Only the user knows which change that is.
+fn redo_of_neighbours(
+    client: &Client,
+    subject: &Subject,
+    args: &RedoArgs,
+    neighbours: &[u64],
+) -> Option<WayOn> {
+    let (effect, role) = if args.mistake {
+        let effect = "for those of another version, run the redo of the change that fixed the \
+                      mistake, if it is among these";
+        (effect, "--fix")
+    } else {
+        let effect = "for those of another version, run the redo of the change that made the \
+                      mistake, if it is among these";
+        (effect, "--mistake")
+    };
+
+    let command = |number: &u64| subject.command(client, &[number.to_string(), role.to_owned()]);
+    let commands = Vec::from_iter(neighbours.iter().map(command));
+    (!commands.is_empty()).then_some(WayOn { effect, commands })
 }
 
 /// Formats this redo with further options, once for each of its changes.
