@@ -167,7 +167,16 @@ impl EraseArgs {
         if is_interrupted && !dry_run {
             failure::note("a part may be erased: run the same command again to finish");
         }
-        result.map(|()| report)
+
+        match result {
+            Ok(()) => Ok(report),
+            Err(error) if failure::has_code(&error, "forbidden") => {
+                let advice = "A policy must name `erase`, which wildcards do not grant. If yours \
+                              covers only some topics and queues, give --topic or --queue.";
+                Err(failure::with_advice(error, "forbidden", advice))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     fn finish(&self, client: &Client, out: Output, report: &Report) -> Result<()> {

@@ -22,6 +22,8 @@ const OLDER_BROKER: [&str; 2] = ["upgrade_first", "not_found"];
 
 const BY_VERSION: &str = "Give NAME@VERSION; `millrace plugin show NAME` lists the versions.";
 
+const BY_TOPIC: &str = "If you may see only some subscriptions, add `--on TOPIC/SUBSCRIPTION`.";
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -59,7 +61,12 @@ struct Log {
 impl LogsArgs {
     /// Prints the lines that the nodes have. With `--follow`, prints new lines as they come.
     pub(super) async fn run(mut self, client: &mut Client, out: Output) -> Result<()> {
-        let mut log = self.first_page(client).await?;
+        let mut log = match self.first_page(client).await {
+            Err(error) if self.on.is_none() && failure::has_code(&error, "forbidden") => {
+                return Err(failure::with_advice(error, "forbidden", BY_TOPIC));
+            }
+            page => page?,
+        };
         note_missing_nodes(&log);
         if !self.follow {
             return self.print(out, &log, "the plugin has no retained log lines");
