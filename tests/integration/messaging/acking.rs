@@ -9,7 +9,8 @@ use millrace_tests::{Broker, Client, Cluster, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    await_counter, await_move, counter, queue, queue_with, receive, receive_with, send,
+    await_counter, await_move, await_waiting_receives, counter, queue, queue_with, receive,
+    receive_with, send,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -203,4 +204,26 @@ fn a_long_poll_whose_client_leaves_during_the_commit_acks_and_costs_no_attempt()
         (&second[0]["event"]["data"], &second[0]["receive_count"]),
         (&json!(1), &json!(1))
     );
+}
+
+#[test]
+fn a_repeat_that_does_not_wait_ends_the_long_poll_of_its_attempt() {
+    let mut broker = Broker::start();
+    broker.stop_shuffling();
+    let client = broker.client();
+    queue(&client, "jobs");
+    let receive_named = |wait: u32| {
+        let request = json!({"attempt": "last", "wait_seconds": wait});
+        receive_with(&client, "jobs", &request)
+    };
+
+    thread::scope(|scope| {
+        let poll = scope.spawn(|| receive_named(20));
+        await_waiting_receives(&client, 1);
+        assert!(receive_named(0).is_empty());
+
+        send(&client, "jobs", &json!(1));
+        assert!(poll.join().unwrap().is_empty());
+    });
+    assert_eq!(receive(&client, "jobs", 1)[0]["receive_count"], 1);
 }

@@ -2,6 +2,7 @@
 
 mod acking;
 mod limited;
+pub(super) mod named;
 mod partitioned;
 mod passing;
 mod pushed;
@@ -111,7 +112,8 @@ impl<'a> Messaging<'a> {
     }
 
     /// Like `receive`, for a named attempt. If an earlier request with this name leased messages
-    /// that are not settled yet, those messages are returned again.
+    /// that are not settled yet, those messages are returned again. With a wait of 0, it first ends
+    /// such a request that still waits on this node.
     ///
     /// # Errors
     /// As [`Self::receive`].
@@ -129,6 +131,12 @@ impl<'a> Messaging<'a> {
         self.check_receive(queue, request).await?;
 
         let nonce = self.context.recovery().mark(attempt.0);
+        let key = (self.context.account().full(queue).into_owned(), nonce);
+        if request.wait_seconds == Some(0) {
+            self.state.named_polls.end(&key).await;
+        }
+        let poll = self.state.named_polls.begin(key);
+
         let leased = self.context.locate(queue, |_, queue| async move {
             let receive = request.command(&queue, nonce);
             let messages = self.renew_earlier_leases(&queue, receive).await?;
@@ -139,6 +147,12 @@ impl<'a> Messaging<'a> {
             return Box::pin(self.load_messages(leased, None)).await;
         }
 
+        let left = || async {
+            tokio::select! {
+                () = left() => {}
+                () = poll.ended() => {}
+            }
+        };
         self.receive_with(nonce, Binding::First, principal, queue, request, left)
             .await
     }

@@ -1,0 +1,63 @@
+//! Lets a repeat of a named receive end its long poll on this node.
+//!
+//! A client that stops closes its poll, asks what that has leased, and releases its messages. The
+//! close can arrive last, and the poll would then lease a released message for nobody.
+
+use std::collections::HashMap;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+/// The full name of a queue, and the nonce of an attempt.
+pub(super) type Key = (String, u64);
+
+/// The named receives that may be waiting.
+#[derive(Default)]
+pub(in crate::messaging) struct NamedPolls(Mutex<HashMap<Key, watch::Sender<bool>>>);
+
+/// Stands for one of them until it is dropped.
+pub(super) struct Poll<'p> {
+    polls: &'p NamedPolls,
+    key: Key,
+    is_ended: Option<watch::Receiver<bool>>,
+}
+
+impl NamedPolls {
+    pub(super) fn begin(&self, key: Key) -> Poll<'_> {
+        let is_ended = self.0.lock().entry(key.clone()).or_default().subscribe();
+        Poll {
+            polls: self,
+            key,
+            is_ended: Some(is_ended),
+        }
+    }
+
+    /// Ends the polls of an attempt, and returns when they can lease no more.
+    pub(super) async fn end(&self, key: &Key) {
+        let Some(is_ended) = self.0.lock().remove(key) else {
+            return;
+        };
+        is_ended.send_replace(true);
+        is_ended.closed().await;
+    }
+}
+
+impl Poll<'_> {
+    pub(super) async fn ended(&self) {
+        if let Some(mut is_ended) = self.is_ended.clone() {
+            // An error means that the repeat has gone too.
+            let _ = is_ended.wait_for(|is_ended| *is_ended).await;
+        }
+    }
+}
+
+impl Drop for Poll<'_> {
+    fn drop(&mut self) {
+        self.is_ended = None;
+
+        let mut polls = self.polls.0.lock();
+        if polls.get(&self.key).is_some_and(watch::Sender::is_closed) {
+            polls.remove(&self.key);
+        }
+    }
+}
