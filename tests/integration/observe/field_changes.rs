@@ -148,6 +148,36 @@ fn a_team_behind_a_hidden_topic_learns_of_changed_fields_in_the_events_that_it_g
     let all = findings(&client, "field_changed");
     assert_eq!(all.len(), 1, "{all:?}");
     assert_contains_all(&all[0].to_string(), &["topic loans", "repaid"]);
+
+    // The other team restores the field on the way.
+    let mut repaired = onward;
+    repaired["plugin"] = jq(".region = .area");
+    client.update("/v1/topics/loans/subscriptions/onward", &repaired);
+    await_findings(&team, "field_changed", 0);
+    assert_eq!(findings(&client, "field_changed")[0]["severity"], "info");
+}
+
+#[test]
+fn a_field_that_a_new_admission_removes_has_not_changed_for_the_admission() {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "orders");
+    publish_all(&client, "orders", "placed", (0..100).map(order));
+
+    let redaction = json!({"admission": {"plugin": jq("del(.card) | .large = (.total > 100)")}});
+    client.update("/v1/topics/orders", &redaction);
+    publish_all(&client, "orders", "placed", (0..30).map(order));
+
+    // The field that the admission passes on is still watched, and is reported last.
+    let retyped = (0..30).map(|_| json!({"total": "many", "card": "4111"}));
+    publish_all(&client, "orders", "placed", retyped);
+    let reported = awaited(
+        "the retyped field",
+        TIMEOUT,
+        || json!(findings(&client, "field_changed")).to_string(),
+        |reported| reported.contains("total"),
+    );
+    assert!(!reported.contains("card"), "{reported}");
 }
 
 #[test]

@@ -77,8 +77,8 @@ impl Observe<'_> {
         };
         if change.is_answered() {
             let fix = format!(
-                "It is read by {rules}, edited since. Check that the edit expects the new form, \
-                 and redo it: {{}} shows where the first event went."
+                "It is read by {rules}, edited since, or behind an edited rule. Check that the \
+                 edit expects the new form, and redo it: {{}} shows where the first event went."
             );
             return finding(Cause::FieldChanged, Severity::Info, text, evidence)
                 .with(Advice::new(&fix, [explain]));
@@ -92,8 +92,8 @@ impl Observe<'_> {
             .with(Advice::new(&fix, [explain]))
     }
 
-    /// Tells the caller of a change in a hidden topic, if the events go on to a rule that the caller
-    /// sees and that was not edited since.
+    /// Tells the caller of a change in a hidden topic, if the events go on to a rule that the
+    /// caller sees and that was not edited since.
     fn changed_input(
         self,
         scope: DiagnosisContext<'_>,

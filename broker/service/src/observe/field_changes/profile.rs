@@ -176,6 +176,8 @@ struct FieldProfile {
     counts: [u32; ValueType::ALL.len()],
     /// The sequence of the last event that was seen.
     last: u64,
+    /// When the last event with a usual type was accepted.
+    last_usual_at: Timestamp,
     streak: Streak,
     /// The last unusual type.
     unusual: ValueType,
@@ -191,20 +193,23 @@ impl FieldProfile {
         }
 
         let is_unusual = self.is_unusual(seen);
-        if is_unusual && rules::reached(readers, event).next().is_none() {
+        let last_usual_at = self.last_usual_at;
+        let concerned =
+            || rules::reached(readers, event).filter(|reader| !reader.may_be_cause(last_usual_at));
+        if is_unusual && concerned().next().is_none() {
             return;
         }
         if is_unusual {
             self.unusual = seen;
         } else {
             self.counts[seen as usize] += 1;
+            self.last_usual_at = kept.accepted_at;
         }
 
         let was_reported = self.streak.is_reported;
         self.counts[self.unusual as usize] += self.streak.push(is_unusual, kept, event);
         if self.streak.is_reported && !was_reported {
-            let reached = rules::reached(readers, event).take(READERS_MAX);
-            self.readers = reached.cloned().collect();
+            self.readers = concerned().take(READERS_MAX).cloned().collect();
         }
         if self.counts.iter().sum::<u32>() >= COUNTED_MAX {
             self.counts = self.counts.map(|count| count / 2);

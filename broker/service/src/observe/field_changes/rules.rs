@@ -27,7 +27,7 @@ pub(in crate::observe) struct Reader {
     pub(in crate::observe) topic: Name,
     /// `None` for the topic's admission.
     pub(in crate::observe) subscription: Option<Name>,
-    /// When its filter or its stages were last edited.
+    /// When its filter or its stages were last edited, or a plugin on the way to it.
     pub(super) edited_at: Timestamp,
     /// An event must pass one filter of each gate to reach the rule.
     gates: Vec<Gate>,
@@ -70,25 +70,29 @@ impl Rules {
             states.push(&former.subscription);
         }
 
-        // Rules of other accounts are skipped.
-        let entrances = entrances(catalog, route);
-        let mut seen = BTreeSet::from([&topic.name]);
-        let mut pending = vec![route];
-        while let Some(next) = pending.pop() {
-            for subscription in next.subscriptions.values() {
-                let former = former_states.get(&subscription.id);
-                let edited_at = last_edit(subscription, former.map_or(&[], Vec::as_slice));
-                let entrance = entrances.get(&next.topic.name);
-                rules.add_subscription(&next.topic.name, entrance, subscription, edited_at);
-                for destination in subscription.settings.config.all_destinations() {
-                    if let DestinationRef::Topic(name) = destination
-                        && name.account() == topic.name.account()
-                        && seen.insert(name)
-                    {
-                        pending.extend(catalog.topics.get(name).map(Arc::as_ref));
-                    }
+        let met = met_subscriptions(catalog, route).into_iter();
+        let met = Vec::from_iter(met.map(|(topic, subscription)| {
+            let former = former_states.get(&subscription.id);
+            let edited_at = last_edit(subscription, former.map_or(&[], Vec::as_slice));
+            (topic, subscription, edited_at)
+        }));
+
+        // A plugin on the way can give a later rule the form that it expects.
+        let mut input_edits = BTreeMap::<&Name, Timestamp>::new();
+        for &(topic, subscription, edited_at) in &met {
+            if !subscription.settings.config.stages().is_empty() {
+                for behind in topics_behind(catalog, topic, subscription) {
+                    let latest = input_edits.entry(behind).or_insert(edited_at);
+                    *latest = edited_at.max(*latest);
                 }
             }
+        }
+
+        let entrances = entrances(catalog, route);
+        for (topic, subscription, own_edit) in met {
+            let input_edit = input_edits.get(topic);
+            let edited_at = input_edit.map_or(own_edit, |input_edit| own_edit.max(*input_edit));
+            rules.add_subscription(topic, entrances.get(topic), subscription, edited_at);
         }
         rules
     }
@@ -155,18 +159,50 @@ impl Rules {
     }
 }
 
+/// Returns the subscriptions that a topic's events can meet in its account, each with its topic.
+fn met_subscriptions<'c>(
+    catalog: &'c Catalog,
+    route: &'c TopicRoute,
+) -> Vec<(&'c Name, &'c Subscription)> {
+    let mut met = Vec::new();
+    let mut seen = BTreeSet::from([&route.topic.name]);
+    let mut pending = vec![route];
+    while let Some(next) = pending.pop() {
+        for subscription in next.subscriptions.values() {
+            met.push((&next.topic.name, &**subscription));
+            for destination in subscription.settings.config.all_destinations() {
+                if let DestinationRef::Topic(name) = destination
+                    && name.account() == route.topic.name.account()
+                    && seen.insert(name)
+                {
+                    pending.extend(catalog.topics.get(name).map(Arc::as_ref));
+                }
+            }
+        }
+    }
+    met
+}
+
+fn topics_behind<'c>(
+    catalog: &'c Catalog,
+    topic: &Name,
+    subscription: &Subscription,
+) -> BTreeSet<&'c Name> {
+    let member = MemberName::new(topic, Some(&subscription.name));
+    catalog.downstream([&member].into_iter())
+}
+
 fn compiled_filter(subscription: &Subscription) -> Option<Arc<Filter>> {
     let filter = subscription.settings.config.filter.as_ref()?;
     Filter::compile(filter).ok().map(Arc::new)
 }
 
-/// Returns, for each topic behind `route`, the filters of its subscriptions that lead there. A topic
-/// is missing if one of these has no filter.
+/// Returns, for each topic behind `route`, the filters of its subscriptions that lead there. A
+/// topic is missing if one of these has no filter.
 fn entrances<'c>(catalog: &'c Catalog, route: &TopicRoute) -> BTreeMap<&'c Name, Gate> {
     let mut filters = BTreeMap::<&Name, Vec<Option<Arc<Filter>>>>::new();
     for subscription in route.subscriptions.values() {
-        let member = MemberName::new(&route.topic.name, Some(&subscription.name));
-        let behind = catalog.downstream([&member].into_iter());
+        let behind = topics_behind(catalog, &route.topic.name, subscription);
         if behind.is_empty() {
             continue;
         }
@@ -216,6 +252,12 @@ pub(super) fn reached<'r>(
 }
 
 impl Reader {
+    /// Whether it may itself have made the field unusual. An admission runs before an event is
+    /// retained, so only events from after its last edit show what is usual under it.
+    pub(super) fn may_be_cause(&self, last_usual_at: Timestamp) -> bool {
+        self.subscription.is_none() && last_usual_at <= self.edited_at
+    }
+
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         self.topic == other.topic && self.subscription == other.subscription
     }
