@@ -130,7 +130,8 @@ fn a_team_behind_a_hidden_topic_learns_of_changed_fields_in_the_events_that_it_g
     let rule = json!({"plugin": jq("{region}"), "to": {"queue": "billing"}});
     subscribe(&client, "billing", "shape", &rule);
 
-    let own = json!({"actions": ["*"], "resources": ["topic/billing", "subscription/billing/*"]});
+    let resources = ["topic/billing", "subscription/billing/*", "queue/billing"];
+    let own = json!({"actions": ["*"], "resources": resources});
     client.create("/v1/policies/billing", &json!({"statements": [own]}));
     client.create("/v1/users/bob", &json!({"policies": ["billing"]}));
     let team = client.with_token(&create_token(&client, "bob"));
