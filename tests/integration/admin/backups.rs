@@ -196,6 +196,7 @@ fn cluster() -> Cluster {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn any_node_of_a_cluster_gives_a_backup_of_all() {
     let cluster = cluster();
     let leader = cluster.wait("a leader", |cluster| cluster.leader(1));
@@ -219,6 +220,7 @@ fn back_up_soon(url: &str, folder: &Path) -> PathBuf {
 
 /// Both the node that sends the backup and another one may be the one that dies.
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_backup_while_a_leader_dies_is_whole_or_refused() {
     let (mut cluster, published) = (cluster(), Published::default());
     for asks_who_dies in [true, false] {

@@ -66,6 +66,7 @@ fn consume(client: &Client) -> Option<Vec<u64>> {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_leader_and_a_follower_with_damaged_rows_restore_them_from_the_third_node() {
     let mut cluster = Cluster::start_with(3, Groups::Fixed(1));
     let client = cluster.client(1);

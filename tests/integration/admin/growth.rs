@@ -205,6 +205,7 @@ fn scattered() -> Cluster {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn every_node_serves_statistics_backtests_and_backups_without_the_data() {
     let mut cluster = scattered();
     for node in 1..=3 {

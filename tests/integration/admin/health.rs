@@ -65,6 +65,7 @@ fn copies(cluster: &Cluster) -> Value {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn three_damaged_nodes_repair_each_other_in_the_log_and_outside_it() {
     let mut cluster = cluster_with_events();
 
@@ -93,6 +94,7 @@ fn three_damaged_nodes_repair_each_other_in_the_log_and_outside_it() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn an_event_without_a_good_copy_is_named_and_its_files_stay_until_it_is_given_up() {
     let mut cluster = cluster_with_events();
     let files = damage(&mut cluster, "log", [EVENTS[1]; 3]);
@@ -158,6 +160,7 @@ fn a_new_node_is_not_ready_while_its_snapshot_cannot_come() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_new_node_that_has_only_the_start_of_a_short_log_does_not_vote() {
     let mut cluster = cluster_with_events();
     for number in 0..8 {

@@ -139,6 +139,7 @@ fn a_partitioned_queue_is_copied_once_and_in_the_order_of_its_keys() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn the_backlog_of_a_link_fails_the_import_and_its_parked_events_are_copied() {
     let (old, new) = (Broker::start(), Broker::start());
     let client = old.client();

@@ -124,6 +124,7 @@ fn lose_an_order_to_a_snapshot(cluster: &mut Cluster, snapshot: &Path, also: fn(
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_replica_keeps_what_it_has_applied_when_a_majority_has_lost_it() {
     let mut cluster = cluster_with_queues();
     let folder = fast_temp_dir().expect("a folder");
@@ -201,6 +202,7 @@ fn a_replica_refuses_the_snapshot_of_another_history() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn nodes_that_are_restored_one_by_one_name_a_way_out_that_works() {
     let mut cluster = cluster_with_queues();
     let folder = fast_temp_dir().expect("a folder");
@@ -268,6 +270,7 @@ fn plant_row(data: &Path, node: u64) {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_replica_with_other_rows_is_outvoted_and_the_advice_repairs_it() {
     let mut cluster = cluster_with_queues();
     send(&cluster.client(1), "orders", &json!("the order"));

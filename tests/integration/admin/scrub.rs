@@ -132,6 +132,7 @@ fn terms(cluster: &Cluster) -> Vec<(u64, Option<u64>)> {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_scrub_removes_what_was_deleted_from_the_log_and_from_spilled_data() {
     let mut broker = Broker::start();
     let client = broker.client();
@@ -204,6 +205,7 @@ fn a_node_scrubs_after_it_has_got_replicas_and_after_a_restore() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_scrub_outlasts_kills() {
     let mut broker = Broker::start();
     let mut client = broker.client();
@@ -340,6 +342,7 @@ fn a_node_that_was_down_killed_or_replaced_is_not_clean_until_it_has_scrubbed() 
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn with_a_deadline_each_node_becomes_clean_or_the_alarm_fires() {
     let mut cluster = Cluster::start_with(3, Groups::Fixed(1));
     let client = cluster.client(1);

@@ -32,6 +32,7 @@ fn firing(client: &Client) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_key_that_is_used_on_another_node_warns_until_it_is_deleted() {
     let cluster = Cluster::start(3);
     let leader = cluster.wait("a leader", |cluster| cluster.leader(0));

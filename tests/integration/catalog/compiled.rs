@@ -125,6 +125,7 @@ fn the_largest_component_is_taken_while_events_go_on_and_serves_after_a_restart(
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_change_waits_for_every_node_to_compile_its_plugin_or_reports_the_timeout() {
     // Each node must compile for itself.
     let caches = tempfile::tempdir().expect("a folder");
@@ -188,6 +189,7 @@ fn cached_components(cache: &Path) -> Vec<std::time::SystemTime> {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn brokers_of_one_user_share_only_shipped_plugins_and_only_in_a_private_folder() {
     let cache = tempfile::tempdir().unwrap();
     let first = start_with_user_cache(cache.path());

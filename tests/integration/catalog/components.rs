@@ -53,6 +53,7 @@ fn imports_that_are_not_given_are_refused_by_name() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_component_that_loops_or_grows_in_its_start_is_stopped_by_its_limits() {
     let broker = Broker::start();
     let client = broker.client();

@@ -408,6 +408,7 @@ fn an_endpoint_can_be_asked_first() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_crash_loses_no_push() {
     const EVENTS: u32 = 300;
     let mut broker = broker();

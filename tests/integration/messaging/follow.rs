@@ -44,6 +44,7 @@ fn a_line_is_sent_while_the_pipe_is_open() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn lines_arrive_once_and_in_order_through_failovers() {
     let mut cluster = Cluster::start(3);
     queue(&cluster.client(1), "q");

@@ -187,6 +187,7 @@ fn told_once(count: usize, heard: impl Iterator<Item = (String, String)>) {
 
 /// Leaders die at any moment: while an alarm is noted, while it is told, before that is noted.
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn whichever_leader_dies_each_notifier_hears_of_everything_under_one_id() {
     // The endpoint takes its time, so that leaders die before they know its answer.
     let endpoint = Endpoint::start(|_| {

@@ -50,6 +50,7 @@ fn changed_order(number: u64) -> Value {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn changed_fields_are_reported_until_they_are_back() {
     let broker = Broker::start();
     let client = broker.client();
@@ -229,6 +230,7 @@ fn a_changed_field_is_a_warning_across_a_restart_and_a_note_after_an_edit() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn every_node_reports_violations_and_forwarded_events_also_after_a_restart() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client(1);

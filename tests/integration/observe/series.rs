@@ -132,6 +132,7 @@ fn in_metrics(client: &Client) {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_topic_counts_refused_and_unmatched_events() {
     let broker = Broker::start();
     let client = broker.client();
@@ -215,6 +216,7 @@ fn a_queue_reports_its_consumers_and_their_absence() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_missing_node_and_a_lost_majority_are_reported() {
     let endpoint = Endpoint::answering(204);
     let allow = ("MILLRACE_PUSH_ALLOW".to_owned(), "127.0.0.0/8".to_owned());

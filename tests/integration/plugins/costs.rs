@@ -83,6 +83,7 @@ fn an_asynchronous_subscription_skips_no_event_that_lacked_the_allowance_for_set
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn lists_show_the_declared_version_and_the_log_takes_a_plain_name() {
     let broker = Broker::start();
     let client = broker.client();

@@ -12,6 +12,7 @@ use crate::scene::{
 const BY_TOTAL: &str = r#"{id, total} | to(if .total > 100 then "large" else "small" end)"#;
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn an_expression_reshapes_routes_and_changes_safely() {
     let broker = Broker::start();
     let client = Client::patient(broker.url(), Duration::from_secs(600));

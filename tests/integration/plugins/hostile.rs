@@ -85,6 +85,7 @@ fn each_misbehaviour_parks_its_event_alone_with_the_reason() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_plugin_that_never_returns_delays_no_other_topic() {
     let broker = Broker::start();
     let client = broker.client();

@@ -361,6 +361,7 @@ fn timers_ignore_a_jump_of_the_wall_clock() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn many_timers_that_are_due_at_once_fire_in_order_before_a_later_event() {
     let (_broker, client) = start(&running(&[debounce(0.001)]));
     let mut paused = running(&[debounce(0.001)]);

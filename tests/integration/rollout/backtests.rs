@@ -294,6 +294,7 @@ fn backtests_go_on_by_themselves_until_they_are_cancelled() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_backtest_ends_with_its_topic() {
     let broker = Broker::start();
     let client = broker.client();

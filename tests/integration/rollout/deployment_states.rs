@@ -24,6 +24,7 @@ const STATES: [(&str, u64, bool); 4] = [
 ];
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn commands_use_the_version_in_force() {
     let broker = Broker::start();
     let client = Client::patient(broker.url(), Duration::from_secs(600));

@@ -162,6 +162,7 @@ fn one_resend_repairs_a_period_of_acks_or_of_publishes() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_resend_keeps_the_order_of_fifo_keys_across_topics() {
     let mut broker = three_groups();
     repair_the_incident(broker.url(), &json!({"kind": "fifo"}), 1);

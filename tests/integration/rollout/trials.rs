@@ -81,6 +81,7 @@ fn a_plugin_that_remembers_is_found_out() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn an_invalid_test_run_is_refused_with_the_reason() {
     let broker = Broker::start();
     let client = broker.client();

@@ -25,6 +25,7 @@ pub(super) fn group(client: &Client, resource: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_new_cluster_gets_groups_as_nodes_join() {
     let mut cluster = Cluster::start_with(3, Groups::Automatic);
     // A node leads one group for two cores, and those of the harness count at most three.

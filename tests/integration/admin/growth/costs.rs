@@ -43,6 +43,7 @@ fn a_first_publish_with_a_key_asks_the_leader_once() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_raise_adds_calls_in_proportion_to_the_partitions() {
     const PARTITIONS: u32 = 8;
     let cluster = Cluster::start_with(3, Groups::Fixed(PARTITIONS));

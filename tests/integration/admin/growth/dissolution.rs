@@ -39,6 +39,7 @@ fn restart_and_restore(broker: &mut Broker, folder: &TempDir) -> [Broker; 2] {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_dissolved_group_loses_nothing_and_stays_gone_after_a_restart_and_a_restore() {
     let mut broker = three_groups();
     let client = broker.client();

@@ -40,6 +40,7 @@ fn missing_copies_are_a_warning_of_the_plan_and_a_finding_of_the_doctor() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_group_without_a_leader_leaves_the_nodes_ready() {
     let mut cluster = scattered();
     let plan = cluster.wait_until_placed(1);

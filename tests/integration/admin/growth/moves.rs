@@ -173,6 +173,7 @@ fn backtests_and_deployments_work_while_their_topic_moves() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_redo_counts_exactly_while_its_topic_moves() {
     let broker = balanced();
     let client = broker.client();

@@ -251,6 +251,7 @@ fn another_account_moves_its_topic_and_partitions_its_queue() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn the_other_partitions_serve_while_one_has_no_leader() {
     let mut cluster = scattered();
     let plan = cluster.wait_until_placed(1);

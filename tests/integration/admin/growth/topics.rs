@@ -40,6 +40,7 @@ fn view(client: &Client) -> [Value; 6] {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_topic_takes_everything_along_there_and_back() {
     let mut broker = three_groups();
     let client = broker.client();

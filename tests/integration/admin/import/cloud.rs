@@ -232,6 +232,7 @@ fn subscriptions_that_cannot_move_are_listed_and_not_contacted() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn cmq_resources_equal_those_created_through_its_api() {
     let (source, target, hook) = (started(), started(), Endpoint::answering(200));
     // More than one page.

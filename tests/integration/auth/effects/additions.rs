@@ -244,6 +244,7 @@ fn set_up(operator: &Caller, url: &str) {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn no_addition_passes_a_deny() {
     let (broker, endpoint) = (push::broker(), Endpoint::answering(503));
     for (at, (names, reach)) in ADDITIONS.iter().enumerate() {

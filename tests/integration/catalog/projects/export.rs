@@ -44,6 +44,7 @@ fn everything() -> Value {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn an_exported_project_with_every_kind_is_in_sync_here_and_rebuilds_elsewhere() {
     let (first, second) = (Broker::start(), Broker::start());
     let project = Checkout::new(first.url(), "");

@@ -332,6 +332,7 @@ fn run_tests(tests: &str) -> Finished {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn tests_run_feeds_with_canned_responses() {
     let tests = "
   - publish: *payments

@@ -98,6 +98,7 @@ fn a_change_whose_events_meet_no_other_keeps_its_canary() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn nothing_is_deleted_or_narrowed_until_the_trial_that_takes_over_is_promoted() {
     let merged = by_type(&[("b", "y, order")]);
     let moved = by_type(&[("a", "x"), ("b", "y, order")]);

@@ -182,6 +182,7 @@ fn a_cluster_at_format_5_gets_the_newest_version_that_it_can_run() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn commands_choose_like_a_project_file() {
     let (broker, _) = applied_with_old_jq(&file(".a"));
     for (command, expected) in [

@@ -113,6 +113,7 @@ fn a_new_table_is_one_change_whose_plan_counts_rows_and_posts_none() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_pushed_table_is_drift_until_the_file_leaves_the_lookup_to_the_broker() {
     let (broker, project) = with_table();
     let client = broker.client();

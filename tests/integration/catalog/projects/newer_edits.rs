@@ -33,6 +33,7 @@ fn edit_in_console(client: &Client, subscription: &str) {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_newer_edit_of_the_projects_routing_stops_a_bare_rollback_or_redo() {
     let by_hand = ["--overwrite subscription/next/mail", "--on next/mail"];
     let edits = [

@@ -44,6 +44,7 @@ fn no_redo_is_printed_for_a_filter_a_topic_or_more_than_one_change() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn the_redo_starts_after_the_last_change_of_the_version_its_siblings_or_the_admission() {
     let (broker, project) = Checkout::applied_at_format_5(&file("", TO_A, ""));
     let client = broker.client();

@@ -70,6 +70,7 @@ fn orders_in_a(client: &Client) -> u64 {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_rolled_back_rule_stays_out_whatever_else_the_file_edits() {
     let mail = "orders/mail: {jq: '{total}', to: {queue: b}}";
     let edited_mail = "orders/mail: {jq: '{card}', to: {queue: b}}";
@@ -147,6 +148,7 @@ fn a_rolled_back_addition_or_removal_stays_out() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn another_table_is_an_edit_of_a_rolled_back_table() {
     for shape in SHAPES {
         let (broker, project) = applied_with_table(&shape.file(GOOD, &[]));
@@ -167,6 +169,7 @@ fn another_table_is_an_edit_of_a_rolled_back_table() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_rule_is_rolled_back_and_not_drift_after_two_rollbacks() {
     for shape in SHAPES {
         let (broker, project) = applied_with_table(&shape.file(GOOD, &[]));
@@ -202,6 +205,7 @@ fn a_rolled_back_rule_stays_out_after_a_push_of_its_table() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_trial_that_only_made_way_is_not_rolled_back() {
     for shape in SHAPES {
         let (broker, project) = applied_with_table(&shape.file(GOOD, &[]));

@@ -49,6 +49,7 @@ fn work_both(client: &Client) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn on_three_nodes_a_bad_version_is_rolled_back_without_harm_and_stays_out() {
     let cluster = Cluster::start(3);
     let project = Checkout::new(&cluster.url(1), &(shop("1000") + QUICK));

@@ -133,6 +133,7 @@ fn large(visibility: u32) -> String {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_repeat_completes_an_apply_that_lost_its_broker_or_raced_another() {
     let mut broker = Broker::start();
     let mut project = Checkout::new(broker.url(), &large(1));

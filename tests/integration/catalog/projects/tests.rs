@@ -80,6 +80,7 @@ fn a_failure_shows_the_expected_and_the_actual_messages() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn compiled_plugins_are_reused_unless_they_are_damaged_or_others_can_write_them() {
     let file = "project: p\ntopics: {t: {}}\nqueues: {q: {}}\nsubscriptions:
   t/s: {plugin: {name: field-redactor, version: 1.0.0, config: {rules: []}}, to: {queue: q}}";

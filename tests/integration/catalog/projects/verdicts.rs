@@ -346,6 +346,7 @@ fn the_doctor_names_a_queue_whose_deliveries_stopped_at_a_change() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn an_apply_waits_while_the_node_is_busy_and_a_plan_ends_with_its_client() {
     let file = |rule: &str| routed(&[&format!("orders/s: {{jq: '{rule}', to: {{queue: a}}}}")]);
     let (broker, project) = Checkout::applied(&file("."));
@@ -376,6 +377,7 @@ fn an_apply_waits_while_the_node_is_busy_and_a_plan_ends_with_its_client() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_large_plan_fits_a_comment_and_keeps_its_warnings() {
     let (broker, project) = Checkout::applied(&routed(&[]));
     receive_with(&broker.client(), "c", &json!({}));

@@ -33,6 +33,7 @@ fn rename_on_trial() -> (Broker, Checkout, Checkout) {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn an_apply_that_has_waited_plans_again() {
     for (ending, code, phrase) in [("promote", 3, "outage"), ("rollback", 0, "deployed")] {
         let (broker, platform, support) = rename_on_trial();

@@ -45,6 +45,7 @@ fn a_release_does_not_count_as_a_receive() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_full_destination_leaves_the_rest_untouched_at_the_source() {
     let limits = [
         json!({"max_entries": 10}),

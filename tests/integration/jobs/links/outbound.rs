@@ -9,6 +9,7 @@ use super::Site;
 use crate::scene::{audit, consume, counter, get, numbered, post_all, queue, relocate};
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn events_arrive_once_and_in_order_through_cuts_moves_and_restarts() {
     for (remote, kind, name) in [("topic:t", "topic", "t"), ("q", "queue", "q")] {
         let (mut a, mut b) = (Site::start(), Site::start());

@@ -124,6 +124,7 @@ fn unread_searches_and_peeks_leave_memory_for_other_accounts() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn an_event_fails_on_the_budget_of_its_pipeline_and_holds_up_no_other_cursor() {
     let site = Site::start();
     let jq = |it: &str| json!({"name": "jq", "version": "1.1.0", "config": {"expression": it}});

@@ -151,6 +151,7 @@ fn equal_bodies_are_not_taken_for_repeats() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_repeat_skips_the_parts_before_a_failed_admission() {
     let broker = Broker::start();
     let client = broker.client();

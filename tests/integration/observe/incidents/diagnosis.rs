@@ -139,6 +139,7 @@ fn each_failure_of_a_webhook_comes_first_with_its_cause() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
     let broker = three_groups();
     let client = Client::patient(broker.url(), TIMEOUT);
@@ -280,6 +281,7 @@ fn a_topic_that_refuses_its_publishes_is_not_healthy() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn time_alone_reveals_a_missing_consumer_and_a_dead_webhook() {
     let broker = Broker::start();
     let client = broker.client();

@@ -77,6 +77,7 @@ fn a_throttled_cursor_advances_reports_why_and_counts_each_event_once() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn looping_cursors_stop_no_other_cursor() {
     let broker = Broker::start();
     let client = broker.client();
@@ -142,6 +143,7 @@ fn publish_order(client: &Client) {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_looping_shadow_blinds_no_guard_and_breaks_its_own() {
     let broker = Broker::start();
     let client = broker.client();

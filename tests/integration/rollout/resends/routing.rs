@@ -83,6 +83,7 @@ fn a_resend_sends_only_the_selected_pieces_of_a_split() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_resend_sends_the_acked_content_after_renames_and_reorderings() {
     let rule = |name: &str, jq: &str| format!("orders/{name}: {{jq: '{jq}', to: {{queue: mail}}}}");
     let pair = |first: &str, second: &str| [rule(first, ".[0]"), rule(second, ".[1]")].join(", ");

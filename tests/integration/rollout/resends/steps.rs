@@ -19,6 +19,7 @@ fn step_after(client: &Client, request: &Value, previous: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_repeated_step_and_a_resumed_resend_double_nothing() {
     for (group, field, option) in [
         (1, "from_time", "--from-time"),

@@ -45,6 +45,7 @@ fn assert_in_order(client: &Client, count: u64, keys: u64) {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_redo_puts_missed_and_edited_events_in_their_places_in_any_group() {
     for is_elsewhere in [false, true] {
         let wrong = "select(.n % 4 != 0) | .bad = (.n % 5 == 0)";
@@ -154,6 +155,7 @@ fn a_redo_keeps_the_order_of_the_outputs_of_one_event() {
 }
 
 #[test]
+#[ignore = "takes seconds of CPU time; run by tests/run integration"]
 fn a_redo_leaves_a_long_key_unless_it_may_append() {
     let (broker, project) = Checkout::applied(&file("select(.n > 0) | .bad = (.n == 1)"));
     let client = broker.client();
