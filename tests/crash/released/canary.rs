@@ -19,7 +19,7 @@ pub(super) struct Canary {
 }
 
 impl Canary {
-    /// Opens a change that gives half of the events other queues, behind two connected topics.
+    /// Opens a canary on two chained topics that routes half of the events to new queues.
     pub(super) fn open(client: &Client) -> Self {
         for name in OLD_QUEUES.into_iter().chain(NEW_QUEUES) {
             queue(client, name);

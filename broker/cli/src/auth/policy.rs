@@ -16,7 +16,7 @@ use crate::resource::{Collection, Fields, Kind, Resource, Verbs};
 const UPDATE: &str = "\
 Replace the statements of a policy.
 
-In a cluster this takes a few seconds, and returns once every node enforces the edit.";
+In a cluster, the command waits a few seconds until every node enforces the update.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PolicyVerb {

@@ -21,7 +21,7 @@ pub(crate) enum ResourcePolicyVerb {
     },
     /// Set the policy, replacing the previous one
     ///
-    /// In a cluster this takes a few seconds, and returns once every node enforces the edit.
+    /// In a cluster, the command waits a few seconds until every node enforces the update.
     #[command(after_help = EXAMPLES)]
     Set {
         /// Name of the queue or topic

@@ -14,7 +14,7 @@ Examples:
 const UPDATE: &str = "\
 Update the policies of a team.
 
-In a cluster this takes a few seconds, and returns once every node enforces the edit.";
+In a cluster, the command waits a few seconds until every node enforces the update.";
 
 #[derive(Debug, Args)]
 pub(crate) struct TeamConfig {

@@ -25,7 +25,7 @@ and viewer. To add others, see `millrace policy create --help`.";
 const UPDATE: &str = "\
 Update a user's policies or limits, or disable the user.
 
-In a cluster this takes a few seconds, and returns once every node enforces the edit.";
+In a cluster, the command waits a few seconds until every node enforces the update.";
 
 const UNSET: &str =
     "Reset a setting to its default: policies, teams, disabled or limits; repeatable";

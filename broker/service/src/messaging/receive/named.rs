@@ -8,14 +8,14 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// The full name of a queue, and the nonce of an attempt.
+/// Identifies a named receive by its queue's full name and the nonce of its `attempt`.
 pub(super) type Key = (String, u64);
 
 /// The named receives that may be waiting.
 #[derive(Default)]
 pub(in crate::messaging) struct NamedPolls(Mutex<HashMap<Key, watch::Sender<bool>>>);
 
-/// Stands for one of them until it is dropped.
+/// Keeps a receive registered until it is dropped.
 pub(super) struct Poll<'p> {
     polls: &'p NamedPolls,
     key: Key,

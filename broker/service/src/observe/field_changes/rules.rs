@@ -27,7 +27,7 @@ pub(in crate::observe) struct Reader {
     pub(in crate::observe) topic: Name,
     /// `None` for the topic's admission.
     pub(in crate::observe) subscription: Option<Name>,
-    /// When its filter or its stages were last edited, or a plugin on the way to it.
+    /// The time of the last edit to this rule or to a plugin upstream of it.
     pub(super) edited_at: Timestamp,
     /// An event must pass one filter of each gate to reach the rule.
     gates: Vec<Gate>,

@@ -1,4 +1,4 @@
-//! Gives sampled events the form that they would be stored in today.
+//! Runs the current admission on sampled events that were published before it.
 //!
 //! A plan predicts what happens to new events. Those from before the admission in force may have a
 //! form that no rule will meet again, and would fail for no good reason.
@@ -24,7 +24,7 @@ pub(super) enum Today {
     Refused,
 }
 
-/// Marks those events of one page that the topic's admission has not stored.
+/// Sets `stored_by` on each event of a page, from the topic's admission history.
 pub(super) async fn mark(
     messaging: Messaging<'_>,
     catalog: &Catalog,

@@ -38,7 +38,7 @@ pub(super) struct Sampled {
     pub(super) stored_by: StoredBy,
 }
 
-/// The admission that has stored an event.
+/// Which admission ran when an event was published.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum StoredBy {
     /// The one in force, or an unknown one.

@@ -1,4 +1,4 @@
-//! Finds whether a replay delivers what the admission in force keeps out of the topic.
+//! Detects replays that would deliver values which the current admission removes.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! Tells which admission has stored an event. A topic retains an event only as that one left it.
+//! Finds the admission pipeline that ran on an event. Topics retain only its output.
 
 use millrace_model::catalog::{RoutingChange, Topic};
 use millrace_model::config::canary::Canary;
@@ -6,10 +6,10 @@ use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::rollout::change::Acceptance;
 use millrace_model::{Catalog, Pipeline};
 
-/// The admissions that one topic has had.
+/// The history of a topic's admission pipeline.
 pub(in crate::rollout) struct AdmissionHistory<'a> {
     topic: &'a Topic,
-    /// The changes that have altered it, with the old and the new admission.
+    /// Each change that edited the admission, with its old and new pipeline.
     pub(in crate::rollout) changes: Vec<(&'a RoutingChange, [&'a [PluginBinding]; 2])>,
 }
 
@@ -27,7 +27,7 @@ impl<'a> AdmissionHistory<'a> {
         }
     }
 
-    /// Returns the admission that has stored an event, if that is known.
+    /// Returns the pipeline that ran when the event was published, or `None` if it is unknown.
     pub(in crate::rollout) fn storing(&self, acceptance: Acceptance) -> Option<Pipeline> {
         let open = self.changes.iter().find(|(change, _)| {
             (change.opened.revision..change.latest.revision).contains(&acceptance.revision)
