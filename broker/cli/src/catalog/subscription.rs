@@ -283,6 +283,7 @@ impl Resource for SubscriptionConfig {
         if self.filter.is_given() || self.plugins.is_given() {
             timers::warn(client, &subscription).await;
         }
+        self.run.note(client, &subscription.topic).await;
 
         let named_destinations = self.destination.iter().map(|(_, to)| to);
         let mut destinations = self.to.iter().chain(named_destinations);

@@ -228,8 +228,13 @@ fn a_replay_needs_consent_to_send_what_the_admission_removes() {
     assert_contains_all(&refusal, &["sends 4 stored events", "exposed:orders/late"]);
     project.run("apply --accept exposed:orders/late").ok();
 
-    let replay = broker.cli("subscription replay orders late --from 1").run();
-    assert_contains(&replay.exits(0).stderr, "replayed as they are stored");
+    for by_hand in [
+        "subscription replay orders late --from 1",
+        "subscription create orders other --to c --run from-events --start 1",
+    ] {
+        let stderr = broker.cli(by_hand).run().exits(0).stderr;
+        assert_contains(&stderr, "replayed as they are stored");
+    }
 }
 
 #[test]

@@ -47,6 +47,12 @@ impl RunArgs {
         Ok(())
     }
 
+    pub(super) async fn note(&self, client: &mut Client, topic: &str) {
+        if self.start.is_some() {
+            note_admission(client, topic).await;
+        }
+    }
+
     pub(super) fn add_to(&self, fields: Fields) -> Fields {
         fields
             .with("run", self.run)
@@ -81,15 +87,20 @@ impl ReplayArgs {
         let Cursor { next, lag, .. } = decode(&response)?;
         let sentence = format!("{topic}/{name} resumes at event {next}; events remaining: {lag}");
 
-        // The caller may lack the right to read the topic.
-        let settings = client.get(Endpoint::of(["v1", "topics", topic])).await;
-        if settings.is_ok_and(|settings| !settings["admission"].is_null()) {
-            failure::note(
-                "events are replayed as they are stored: those from before an edit of the \
-                 admission still have what it now removes",
-            );
-        }
+        note_admission(client, topic).await;
         out.done(&sentence, &response)
+    }
+}
+
+/// Says that reading earlier events bypasses the topic's admission, if it has one.
+async fn note_admission(client: &mut Client, topic: &str) {
+    // The caller may lack the right to read the topic.
+    let settings = client.get(Endpoint::of(["v1", "topics", topic])).await;
+    if settings.is_ok_and(|settings| !settings["admission"].is_null()) {
+        failure::note(
+            "events are replayed as they are stored: those from before an edit of the admission \
+             still have what it now removes",
+        );
     }
 }
 
