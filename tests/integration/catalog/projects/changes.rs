@@ -42,6 +42,23 @@ pub(super) fn await_rollback(client: &Client) -> String {
 }
 
 #[test]
+fn a_change_shows_the_old_and_the_new_rules() {
+    let file = |admission: &str, rule: &str| {
+        let subscription = format!("orders/a: {{jq: '{rule}', to: {{queue: a}}}}");
+        let topic = format!("orders: {{admission: {{jq: '{admission}'}}}}");
+        routed(&[&subscription]).replace("orders: {}", &topic)
+    };
+    let (_broker, project) = Checkout::applied(&file("del(.card)", "{total}"));
+    project.edit(&file("del(.ssn)", "{region}"));
+    project.run("apply --now").ok();
+
+    assert_contains_all(
+        &project.run("changes 2").ok(),
+        &["del(.card) -> del(.ssn)", "{total} -> {region}"],
+    );
+}
+
+#[test]
 fn the_commands_act_on_the_whole_latest_change() {
     let (mut broker, project) = move_on_trial();
     let client = broker.client();

@@ -63,7 +63,8 @@ impl ChangesArgs {
             let response = if self.close {
                 client.post(endpoint.then("close"), &json!({})).await?
             } else {
-                client.get(endpoint).await?
+                let has_diff = (!out.is_json()).then_some(true);
+                client.get(endpoint.query("rules", has_diff)).await?
             };
             return show(out, &response);
         }

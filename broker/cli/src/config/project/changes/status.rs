@@ -3,8 +3,12 @@
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::kept_queues::FormerQueue;
+use crate::config::difference::{self, Difference};
+use crate::config::fields::Fields;
+use crate::config::listing::SUBSCRIPTIONS;
 use crate::config::project::outcomes::table;
 use crate::config::project::unit::ChangeState;
 use crate::output::{count, one_line};
@@ -104,6 +108,23 @@ struct Member {
     name: String,
     effect: String,
     fields: Vec<String>,
+    /// The routing settings on each side, if the request asked for them.
+    old: Option<Value>,
+    new: Option<Value>,
+}
+
+impl Member {
+    /// Formats the edit of an existing resource as a plan does.
+    fn diff(&self) -> Vec<String> {
+        let (Some(old), Some(new)) = (&self.old, &self.new) else {
+            return Vec::new();
+        };
+
+        // The API gives a topic's admission in the fields of a subscription's plugins.
+        let [old, new] = [old, new].map(|rules| Fields::from_config(SUBSCRIPTIONS, rules));
+        let differences = difference::between(SUBSCRIPTIONS, &old, &new);
+        differences.iter().flat_map(Difference::lines).collect()
+    }
 }
 
 /// Starts the reason of a change that `lookup push` makes. Such a change has no project.
@@ -300,18 +321,14 @@ impl ChangeStatus {
         }
         lines.extend(self.interruptions());
 
-        for Member {
-            kind,
-            name,
-            effect,
-            fields,
-        } in &self.members
-        {
-            lines.push(match effect.as_str() {
+        for member in &self.members {
+            let Member { kind, name, .. } = member;
+            lines.push(match member.effect.as_str() {
                 "added" => format!("  + {kind} {name}"),
                 "removed" => format!("  - {kind} {name}"),
-                _ => format!("  ~ {kind} {name}: {}", fields.join(", ")),
+                _ => format!("  ~ {kind} {name}: {}", member.fields.join(", ")),
             });
+            lines.extend(member.diff().iter().map(|line| format!("      {line}")));
         }
         lines.extend(self.redone.iter().flat_map(Redone::lines));
         lines
