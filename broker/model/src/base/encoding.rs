@@ -12,7 +12,6 @@ use std::convert::Infallible;
 
 use postcard::UnexpectedEnd;
 use postcard::de_flavors::Flavor;
-use serde::de::Error as _;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -100,16 +99,22 @@ impl postcard::ser_flavors::Flavor for &mut Buffer {
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Extensible<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let fields = Fields {
-            left: Deserialize::deserialize(deserializer)?,
-            missing: 0,
-        };
-        let mut fields = postcard::Deserializer::from_flavor(fields);
-        let value = T::deserialize(&mut fields).map_err(D::Error::custom)?;
-        match fields.finalize().map_err(D::Error::custom)? {
-            [] => Ok(Self(value)),
-            _ => Err(D::Error::custom("unknown fields")),
-        }
+        from_fields(Deserialize::deserialize(deserializer)?).map(Self)
+    }
+}
+
+/// Decodes a struct that may grow from its fields, without the length before them.
+pub(crate) fn from_fields<'de, T: Deserialize<'de>, E: serde::de::Error>(
+    bytes: &'de [u8],
+) -> Result<T, E> {
+    let mut fields = postcard::Deserializer::from_flavor(Fields {
+        left: bytes,
+        missing: 0,
+    });
+    let value = T::deserialize(&mut fields).map_err(E::custom)?;
+    match fields.finalize().map_err(E::custom)? {
+        [] => Ok(value),
+        _ => Err(E::custom("unknown fields")),
     }
 }
 

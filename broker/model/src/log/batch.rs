@@ -51,6 +51,16 @@ impl Proposal {
     }
 }
 
+impl Command {
+    /// Decodes a command that a peer has forwarded. As in the log, its last fields may be missing.
+    ///
+    /// # Errors
+    /// The bytes are corrupt, or have unknown fields.
+    pub fn decode(bytes: &[u8]) -> Result<Self, serde::de::value::Error> {
+        encoding::from_fields(bytes)
+    }
+}
+
 /// A decoded batch.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Batch {

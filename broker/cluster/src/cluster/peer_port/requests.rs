@@ -9,7 +9,7 @@ use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
 use millrace_model::ports::LeasedEvent;
 use millrace_model::rollout::backtest::BacktestsWanted;
-use millrace_model::{GroupId, Proposal, Query, Revision, Unavailable, base::row};
+use millrace_model::{Command, GroupId, Proposal, Query, Revision, Unavailable, base::row};
 use tokio::time::Instant;
 
 use super::PeerPort;
@@ -203,7 +203,6 @@ async fn commit(node: &Node, group: GroupId, commands: Vec<Vec<u32>>, follows: B
 fn proposals(commands: Vec<Vec<u32>>, follows: Bytes) -> io::Result<Vec<Proposal>> {
     let counts: Vec<_> = commands.iter().map(Vec::len).collect();
     let mut parts = cut(follows, commands.into_iter().flatten())?.into_iter();
-    let mut padded = Vec::new();
     let proposal = |count: usize| {
         // Each command has `count` parts: its encoding, and then its payloads.
         let command = match parts.next() {
@@ -211,11 +210,7 @@ fn proposals(commands: Vec<Vec<u32>>, follows: Bytes) -> io::Result<Vec<Proposal
             _ => return Err(io::ErrorKind::InvalidData.into()),
         };
 
-        // A command may omit an empty last field, which the log also reads as zero.
-        padded.clear();
-        padded.extend_from_slice(&command);
-        padded.push(0);
-        let command = postcard::from_bytes(&padded).map_err(io::Error::other)?;
+        let command = Command::decode(&command).map_err(io::Error::other)?;
         let payloads = parts.by_ref().take(count - 1).collect();
         Ok(Proposal { command, payloads })
     };

@@ -1,6 +1,6 @@
 //! Redos whose routing has lost a queue, a topic or a table since, or is from format 6.
 
-use millrace_tests::{Broker, assert_contains};
+use millrace_tests::{Broker, Client, Cluster, Setting, assert_contains};
 use serde_json::json;
 
 use super::{by_size, fields, follow};
@@ -118,4 +118,27 @@ fn a_redo_finds_its_routing_after_more_edits_than_format_6_kept() {
 
     assert_eq!(redo(&project, "2")["unknown"], json!([]));
     assert_eq!(fields(&client, "a", "tag"), json!([2, 2, 2]));
+}
+
+#[test]
+fn a_redo_at_format_6_works_through_every_node() {
+    let held = || vec![("MILLRACE_FORMAT_VERSION_MAX".to_owned(), "6".to_owned())];
+    let setting = Setting {
+        environment: (1..=3).map(|node| (node, held())).collect(),
+        ..Setting::default()
+    };
+    let cluster = Cluster::start_on(3, setting);
+
+    // Two of the nodes forward their corrections to the leader.
+    for (url, corrected) in cluster.urls().iter().zip(1..) {
+        let client = Client::retrying(url);
+        let project = Checkout::new(url, &routed(&[TO_A]));
+        project.run("apply").ok();
+        force(&project, &routed(&[TO_B]));
+        publish_kind(&client, "order", 1);
+        project.run("rollback").ok();
+
+        assert_eq!(project.json("redo --wait 60", 0)["changed"], 1);
+        await_ready(&client, [corrected, 0, 0]);
+    }
 }
