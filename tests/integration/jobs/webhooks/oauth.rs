@@ -6,11 +6,11 @@ use std::sync::{Arc, RwLock};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Client, Endpoint, eventually};
+use millrace_tests::{Broker, Client, Endpoint, eventually};
 use serde_json::{Value, json};
 
 use super::{TIMEOUT, events, put_hook, send_all};
-use crate::jobs::push::broker;
+use crate::jobs::push;
 use crate::scene::{cli_stdout, get};
 
 /// A token endpoint. `respond` gets the number of the request, from 1, and returns the status with
@@ -26,6 +26,13 @@ fn issuer(respond: impl Fn(u32) -> (&'static str, Value) + Send + Sync + 'static
             body.len()
         )
     })
+}
+
+/// Starts a broker whose queues stay in place. A move discards a queue's token and its backoff.
+fn broker() -> Broker {
+    let mut broker = push::broker();
+    broker.stop_shuffling();
+    broker
 }
 
 fn token(number: u32, seconds: u32) -> (&'static str, Value) {
@@ -128,9 +135,7 @@ fn a_valid_token_is_used_while_its_renewal_hangs() {
             token(number, 30)
         }
     });
-    let (mut broker, endpoint) = (broker(), Endpoint::answering(200));
-    // Moving the queue would discard its cached token.
-    broker.stop_shuffling();
+    let (broker, endpoint) = (broker(), Endpoint::answering(200));
     let client = broker.client();
     put_oauth_hook(&client, &endpoint, &issuer, json!({}));
 

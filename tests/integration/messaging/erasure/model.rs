@@ -30,7 +30,7 @@ queues:
   dead: {}
   ordered: {kind: fifo}
   spread: {partitions: 2}
-  late: {}
+  late: {kind: fifo}
 subscriptions:
   orders/work: {jq: 'set_attr("subject"; "anyone")', to: {queue: work}}
   orders/ordered: {to: {queue: ordered}}
