@@ -92,8 +92,10 @@ impl Machine<dyn Tables> {
                 Ok(QueryResponse::Redrives(redrives))
             }),
             Query::Leased { queue, receipts } => self.with_queue(*queue, |queue| {
-                let is_current =
-                    |receipt: &&Receipt| queue.check_receipt(self.state.time, receipt).is_ok();
+                let is_current = |receipt: &&Receipt| {
+                    let validity = queue.check_receipt(self.state.time, receipt);
+                    matches!(validity, Ok(()) | Err(Refusal::QueueMoving(_)))
+                };
                 let leased = receipts.iter().filter(is_current);
                 Ok(QueryResponse::Leased(leased.copied().collect()))
             }),

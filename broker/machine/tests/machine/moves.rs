@@ -400,20 +400,32 @@ impl Run {
         left == QueryResponse::Moving(0)
     }
 
+    /// A stream would exceed its limit if it took a message in transit for a settled one.
+    fn assert_leased(&self, queue: u32, receipt: Receipt) {
+        let group = &self.all.groups[&self.all.catalog().queues[&name(queue)].group];
+        let query = Query::Leased {
+            queue: QueueId(queue),
+            receipts: vec![receipt],
+        };
+        let leased = group.machine.query(&query).unwrap();
+        assert_eq!(leased, QueryResponse::Leased(vec![receipt]));
+    }
+
     /// Settles one receipt, unless its entry is in transit.
     fn settle(&mut self, queue: u32, which: usize, verb: SettleVerb) {
         let own = self.receipts.iter().rev();
         let mut own = own.filter(|receipt| receipt.queue == QueueId(queue));
-        let Some(receipt) = own.nth(which) else {
+        let Some(&receipt) = own.nth(which) else {
             return;
         };
-        let command = Command::Settle(Settle::all(QueueId(queue), [*receipt], verb));
+        let command = Command::Settle(Settle::all(QueueId(queue), [receipt], verb));
         let Some(outcome) = self.run(queue, Proposal::bare(command.clone())) else {
             return;
         };
         if let Outcome::Settled(settled) = &outcome
             && matches!(&settled.failed[..], [(_, Refusal::QueueMoving(_))])
         {
+            self.assert_leased(queue, receipt);
             return;
         }
         assert_eq!(outcome, self.naive.run(self.all.at, &command, &[]));
