@@ -9,6 +9,12 @@ use crate::counts::rows;
 use crate::oracle::await_cursors;
 use crate::routing::TIERS;
 
+/// The versions that the console gives a rule.
+struct Newest {
+    jq: Value,
+    pins: Value,
+}
+
 impl Run<'_> {
     /// Plans the new file while nothing moves, so that both ways to a verdict see the same.
     pub(super) fn review(&mut self) {
@@ -35,7 +41,11 @@ impl Run<'_> {
             "invariant 10: the members are not the resources that differ"
         );
 
-        let request = dry_run(&file, &members, &self.newest_pins());
+        let newest = Newest {
+            jq: self.client.read("/v1/me")["newest_jq"].take(),
+            pins: self.newest_pins(),
+        };
+        let request = dry_run(&file, &members, &newest);
         let response = self.client.invoke("/v1/dry-run", &request);
         assert!(
             response["verdict"].is_object(),
@@ -74,7 +84,7 @@ impl Run<'_> {
 }
 
 /// The console's request. Remarks refer to members by index, so these keep the plan's order.
-fn dry_run(file: &Value, ids: &[&str], pins: &Value) -> Value {
+fn dry_run(file: &Value, ids: &[&str], newest: &Newest) -> Value {
     let mut requests = Vec::new();
     let mut members = Vec::new();
     for id in ids {
@@ -89,7 +99,7 @@ fn dry_run(file: &Value, ids: &[&str], pins: &Value) -> Value {
             member["removed"] = json!(true);
         } else {
             let path = format!("/v1/topics/{}", name.replace('/', "/subscriptions/"));
-            requests.push(json!({"method": "PUT", "path": path, "body": body(config, pins)}));
+            requests.push(json!({"method": "PUT", "path": path, "body": body(config, newest)}));
             member["switch"] = json!(file["rollout"] == "switch");
             if file["rollout"].is_object() {
                 member["rollout"] = file["rollout"].clone();
@@ -103,11 +113,11 @@ fn dry_run(file: &Value, ids: &[&str], pins: &Value) -> Value {
 }
 
 /// Expands a file's `jq` and `lookups` to the form of the API.
-fn body(config: &Value, pins: &Value) -> Value {
+fn body(config: &Value, newest: &Newest) -> Value {
     let mut expanded = config.clone();
     if let Some(expression) = expanded.as_object_mut().expect("a map").remove("jq") {
         expanded["plugin"] =
-            json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}});
+            json!({"name": "jq", "version": newest.jq, "config": {"expression": expression}});
     }
     if expanded
         .as_object_mut()
@@ -115,11 +125,10 @@ fn body(config: &Value, pins: &Value) -> Value {
         .remove("lookups")
         .is_some()
     {
-        expanded["plugin"]["version"] = json!("1.2.0");
-        expanded["plugin"]["lookups"] = pins.clone();
+        expanded["plugin"]["lookups"] = newest.pins.clone();
     }
     if let Some(admission) = expanded.get_mut("admission") {
-        *admission = body(admission, pins);
+        *admission = body(admission, newest);
     }
     expanded
 }
