@@ -2,6 +2,7 @@
 
 import fcntl
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -16,6 +17,8 @@ from waivers import CORRECTABLE, MUST_FINISH, Correction, Unchecked
 ROOT = Path(__file__).resolve().parents[3]
 # Resolved, so that several checkouts can share one build through a link.
 CACHE = (ROOT / ".cache/previous").resolve()
+# Wrappers of programs that the release's tests run.
+WRAPPERS = Path(__file__).resolve().parent / "bin"
 # An ignored test that a step of the default tier runs.
 MARKED_TEST = re.compile(r'run by tests/run [\w-]+"\]\s*(?:async )?fn (\w+)')
 # The files of a driver that follow the library's version and dependencies.
@@ -35,7 +38,12 @@ def run_shown(command: list[str | Path], folder: Path) -> tuple[str, int]:
     """Shows a command's output while it runs, and returns it with the exit code."""
     lines = []
     with subprocess.Popen(
-        command, cwd=folder, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, errors="replace"
+        command,
+        cwd=folder,
+        env=os.environ | {"PATH": f"{WRAPPERS}:{os.environ['PATH']}"},
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        errors="replace",
     ) as process:
         for line in process.stdout or ():
             print(line, end="", flush=True)
