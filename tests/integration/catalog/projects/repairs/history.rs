@@ -142,3 +142,22 @@ fn a_redo_at_format_6_works_through_every_node() {
         await_ready(&client, [corrected, 0, 0]);
     }
 }
+
+#[test]
+fn a_mistake_is_redone_after_the_rollback_of_an_older_change() {
+    let tagged = |queue: &str| format!("orders/s: {{jq: '.tag = 1', to: {{queue: {queue}}}}}");
+
+    for arguments in ["3 --mistake", "4 --fix"] {
+        let (broker, project) = Checkout::applied(&routed(&[TO_A]));
+        let client = broker.client();
+        force(&project, &routed(&[&tagged("a")]));
+        force(&project, &routed(&[&tagged("b")]));
+        publish_kind(&client, "order", 3);
+        force(&project, &routed(&[&tagged("a")]));
+        project.run("rollback 2").ok();
+
+        let results = redo(&project, arguments);
+        assert_eq!(results["changed"], 3, "{results}");
+        await_ready(&client, [3, 0, 0]);
+    }
+}

@@ -283,14 +283,20 @@ impl Timeline {
 
     /// Returns the version in force at a revision, as if no rolled-back change had been made.
     pub(in super::super) fn lasting(&self, revision: Revision) -> Option<usize> {
-        let undone = self.changes.iter().find(|(change, _)| {
+        let in_force = self.in_force(revision, Timestamp::MAX);
+        let undone = self.changes.iter().rev().filter(|(change, _)| {
             change.state == ChangeState::RolledBack
                 && (change.opened.revision..change.latest.revision).contains(&revision)
         });
-        match undone {
-            Some((_, [old, _])) => *old,
-            None => self.in_force(revision, Timestamp::MAX).version,
+
+        // Other edits can lie between a change and its rollback, and their versions stay.
+        let mut version = in_force.version;
+        for (_, [old, new]) in undone {
+            if version == *new || !in_force.is_certain {
+                version = *old;
+            }
         }
+        version
     }
 
     /// Returns the revision since which the version that took over at `promoted` has had events.
