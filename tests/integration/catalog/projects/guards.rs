@@ -12,8 +12,8 @@ use millrace_tests::{Broker, Cluster};
 
 use case::{Case, Edit, Run, Trial, Way};
 
-/// The cases mostly wait for their guards.
-const JOBS: usize = 6;
+/// The cases mostly wait for their guards. Four of these tests can run at once.
+const JOBS: usize = 3;
 
 const WAYS: [Way; 5] = [
     Way::ApplyAlone,
