@@ -12,7 +12,8 @@ use millrace_tests::{Broker, Cluster};
 
 use case::{Case, Edit, Run, Trial, Way};
 
-/// The cases mostly wait for their guards. Four of these tests can run at once.
+/// The number of cases that each test runs in parallel. Keep it low, since the tests themselves
+/// also run in parallel.
 const JOBS: usize = 3;
 
 const WAYS: [Way; 5] = [

@@ -289,7 +289,8 @@ impl Timeline {
                 && (change.opened.revision..change.latest.revision).contains(&revision)
         });
 
-        // Other edits can lie between a change and its rollback, and their versions stay.
+        // Undo a change only where its own version was in force: a later edit may have replaced it
+        // before the rollback. If the version is uncertain, assume that no edit did.
         let mut version = in_force.version;
         for (_, [old, new]) in undone {
             if version == *new || !in_force.is_certain {
