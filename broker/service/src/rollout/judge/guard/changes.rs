@@ -35,7 +35,9 @@ impl Rollout<'_> {
 
         let rollout = self.owned();
         let drive_one = move |change, task| drive(rollout.clone(), change, task);
-        supervisor.spawn_each("changes", Stop::Cancel, open_changes, drive_one);
+        // A task's own transition stops it, and it must still log that transition.
+        let stop = Stop::Graceful(Duration::ZERO);
+        supervisor.spawn_each("changes", stop, open_changes, drive_one);
         supervisor.spawn_while("change_scores", |_| true, self.owned(), tidy);
     }
 
