@@ -1,6 +1,7 @@
 //! One guard judges every change: the same edit gets the same verdict through every way in.
 //!
-//! By default each edit takes each way once. `GUARD_TABLE=whole` tries all combinations.
+//! By default each edit takes each way once. `GUARD_TABLE=K/N` tries every N-th of all
+//! combinations.
 
 mod case;
 mod members;
@@ -41,7 +42,8 @@ const GOOD: [Edit; 2] = [
     Edit::good("harmless").with_drift(1).with_fuel(2),
 ];
 
-fn cases(is_whole: bool) -> Vec<Case> {
+fn cases() -> Vec<Case> {
+    let is_whole = table_part().is_some();
     let mut cases = Vec::new();
     let edits = [&FAILING[..], &DIFFERING, &COSTLY, &GOOD].concat();
     for (edit_index, edit) in edits.into_iter().enumerate() {
@@ -63,7 +65,9 @@ fn cases(is_whole: bool) -> Vec<Case> {
             }
         }
     }
-    cases
+
+    let (part, parts) = table_part().unwrap_or((1, 1));
+    cases.into_iter().skip(part - 1).step_by(parts).collect()
 }
 
 /// Runs the cases, each on topics of its own, and reports all wrong verdicts.
@@ -94,16 +98,29 @@ fn check(cases: Vec<Case>, urls: &[String]) {
     );
 }
 
-fn is_whole() -> bool {
-    std::env::var("GUARD_TABLE").is_ok_and(|size| size == "whole")
+/// Returns K and N of `GUARD_TABLE=K/N`.
+fn table_part() -> Option<(usize, usize)> {
+    let setting = std::env::var("GUARD_TABLE").ok()?;
+    let (part, parts) = setting.split_once('/').expect("GUARD_TABLE is K/N");
+    Some((part.parse().unwrap(), parts.parse().unwrap()))
 }
 
 fn check_on_one_node(edits: &[Edit]) {
     let broker = Broker::start();
 
-    let mut cases = cases(is_whole());
+    let mut cases = cases();
     cases.retain(|case| edits.contains(&case.edit));
+    let verdicts = cases.len();
     check(cases, &[broker.url().to_owned()]);
+
+    case::TIMEOUT.until("a line in the log for each verdict", || {
+        let log = broker.log();
+        let decisions = log.lines().filter(|line| {
+            line.contains("rollout::judge::guard")
+                && (line.contains("was rolled back") || line.contains("was promoted"))
+        });
+        decisions.count() == verdicts
+    });
 }
 
 #[test]
@@ -131,8 +148,10 @@ fn an_edit_within_its_limits_is_promoted_through_every_way_in() {
 fn on_three_nodes_an_edit_gets_the_same_verdict_through_every_way_in() {
     let cluster = Cluster::start(3);
 
-    // These two ways cover the two kinds of scores that nodes exchange.
-    let mut cases = cases(is_whole());
-    cases.retain(|case| is_whole() || matches!(case.way, Way::ApplyBeside | Way::PluginDeploy));
+    let mut cases = cases();
+    if table_part().is_none() {
+        // These two ways cover the two kinds of scores that nodes exchange.
+        cases.retain(|case| matches!(case.way, Way::ApplyBeside | Way::PluginDeploy));
+    }
     check(cases, &cluster.urls());
 }

@@ -1,6 +1,6 @@
 //! One row of the table: a project, an edit of its rule, and traffic until the guard decides.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use millrace_tests::{Client, Finished, Wait};
 use serde_json::{Value, json};
@@ -11,6 +11,9 @@ const BATCH_EVENTS: usize = 50;
 
 /// With fewer retained events, `lookup push` would switch at once.
 const RETAINED_EVENTS: usize = 200;
+
+/// The longest pause in the traffic, since a round need not change the score.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Only ends a wait that hangs.
 pub(super) const TIMEOUT: Wait = Wait::at_most(Duration::from_secs(120)).every_ms(150);
@@ -129,24 +132,43 @@ impl Case {
         let old_plugin = client.read(&self.path())["plugin"].take();
         self.start_trial(&project, client);
 
-        let mut round = 0;
-        let ended = TIMEOUT.value(&format!("a verdict on {self:?}"), || {
-            round += 1;
-            self.publish(
-                &clients[round % clients.len()],
-                round,
-                &self.live_events(round),
-            );
-            let subscription = client.read(&self.path());
-            subscription["canary"]
-                .is_null()
-                .then_some(subscription)
-                .ok_or("on trial")
-        });
+        let ended = self.publish_until_decided(&clients);
         Verdict {
             is_promoted: ended["plugin"] != old_plugin,
             reason: self.reason(client),
         }
+    }
+
+    /// Returns the subscription after its trial.
+    ///
+    /// A node compares events on a quarter of a core, and skips those that it cannot keep up with.
+    /// So each round waits for the score to move: more traffic would only slow the guard down.
+    fn publish_until_decided(&self, clients: &[Client]) -> Value {
+        let mut round = 0;
+        let mut last_round: Option<(Value, Instant)> = None;
+
+        TIMEOUT.value(&format!("a verdict on {self:?}"), || {
+            let subscription = clients[0].read(&self.path());
+            if subscription["canary"].is_null() {
+                return Ok(subscription);
+            }
+
+            let score = self.latest_deployment(&clients[0])["score"].take();
+            let is_due = last_round.as_ref().is_none_or(|(compared, published_at)| {
+                *compared != score["events"] || published_at.elapsed() > PAUSE_MAX
+            });
+            if is_due {
+                round += 1;
+                let client = &clients[round % clients.len()];
+                self.publish(client, round, &self.live_events(round));
+                last_round = Some((score["events"].clone(), Instant::now()));
+            }
+            Err(format!("on trial after {round} rounds, with {score}"))
+        })
+    }
+
+    fn latest_deployment(&self, client: &Client) -> Value {
+        client.read(&format!("{}/deployments/latest", self.path()))
     }
 
     fn path(&self) -> String {
@@ -296,7 +318,7 @@ impl Case {
     }
 
     fn reason(&self, client: &Client) -> String {
-        let latest = client.read(&format!("{}/deployments/latest", self.path()));
+        let latest = self.latest_deployment(client);
         let reason = latest["reason"].as_str().unwrap();
         let Some(number) = reason.strip_prefix("change ") else {
             return reason.to_owned();
