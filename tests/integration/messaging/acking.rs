@@ -1,7 +1,7 @@
 //! Receives that carry the acknowledgements of the previous one.
 
-use std::io::Write as _;
-use std::net::TcpStream;
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{Shutdown, TcpStream};
 use std::thread;
 use std::time::Duration;
 
@@ -184,16 +184,11 @@ fn a_long_poll_whose_client_leaves_during_the_commit_acks_and_costs_no_attempt()
     queue_with(&client, "jobs", &json!({"visibility_seconds": 3_600}));
     send_keyed(&client, "jobs", 2);
     let first = receive(&client, "jobs", 1).remove(0);
-    let body = json!({"ack": [first["receipt"]], "wait_seconds": 20}).to_string();
-    let mut stream = TcpStream::connect(cluster.node(1).address()).unwrap();
+    let body = json!({"ack": [first["receipt"]], "wait_seconds": 20});
     for node in [2, 3] {
         cluster.node(node).signal("STOP");
     }
-    let head = "POST /v1/queues/jobs/receive HTTP/1.1\r\nhost: localhost\r\n\
-        content-type: application/json";
-    let request = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-    stream.write_all(request.as_bytes()).unwrap();
-    drop(stream);
+    drop(start_receive(cluster.node(1), &body));
     thread::sleep(Duration::from_millis(400));
     for node in [2, 3] {
         cluster.node(node).signal("CONT");
@@ -207,23 +202,39 @@ fn a_long_poll_whose_client_leaves_during_the_commit_acks_and_costs_no_attempt()
 }
 
 #[test]
-fn a_repeat_that_does_not_wait_ends_the_long_poll_of_its_attempt() {
+fn after_a_repeat_that_does_not_wait_a_long_poll_leases_nothing_and_stays_open() {
     let mut broker = Broker::start();
     broker.stop_shuffling();
     let client = broker.client();
     queue(&client, "jobs");
-    let receive_named = |wait: u32| {
-        let request = json!({"attempt": "last", "wait_seconds": wait});
-        receive_with(&client, "jobs", &request)
-    };
 
-    thread::scope(|scope| {
-        let poll = scope.spawn(|| receive_named(20));
-        await_waiting_receives(&client, 1);
-        assert!(receive_named(0).is_empty());
+    let mut poll = start_receive(&broker, &json!({"attempt": "last", "wait_seconds": 30}));
+    await_waiting_receives(&client, 1);
+    let repeat = json!({"attempt": "last", "wait_seconds": 0});
+    assert!(receive_with(&client, "jobs", &repeat).is_empty());
 
-        send(&client, "jobs", &json!(1));
-        assert!(poll.join().unwrap().is_empty());
-    });
+    send(&client, "jobs", &json!(1));
     assert_eq!(receive(&client, "jobs", 1)[0]["receive_count"], 1);
+
+    let mut response = String::new();
+    poll.set_nonblocking(true).unwrap();
+    let still_open = poll.read_to_string(&mut response).unwrap_err();
+    assert_eq!((still_open.kind(), &*response), (ErrorKind::WouldBlock, ""));
+
+    poll.set_nonblocking(false).unwrap();
+    poll.shutdown(Shutdown::Write).unwrap();
+    poll.read_to_string(&mut response).unwrap();
+    assert!(response.ends_with(r#"{"messages":[]}"#), "{response}");
+}
+
+/// Sends a receive for the queue `jobs`, and leaves its response unread.
+fn start_receive(broker: &Broker, body: &Value) -> TcpStream {
+    let body = body.to_string();
+    let head = "POST /v1/queues/jobs/receive HTTP/1.1\r\nhost: localhost\r\n\
+        content-type: application/json";
+    let request = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+
+    let mut stream = TcpStream::connect(broker.address()).unwrap();
+    stream.write_all(request.as_bytes()).unwrap();
+    stream
 }

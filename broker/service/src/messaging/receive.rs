@@ -112,8 +112,8 @@ impl<'a> Messaging<'a> {
     }
 
     /// Like `receive`, for a named attempt. If an earlier request with this name leased messages
-    /// that are not settled yet, those messages are returned again. With a wait of 0, it first ends
-    /// such a request that still waits on this node.
+    /// that are not settled yet, those messages are returned again. With a wait of 0, it first stops
+    /// such a request that still waits on this node from leasing any.
     ///
     /// # Errors
     /// As [`Self::receive`].
@@ -147,14 +147,38 @@ impl<'a> Messaging<'a> {
             return Box::pin(self.load_messages(leased, None)).await;
         }
 
-        let left = || async {
+        let begun = Instant::now();
+        let left_or_ended = || async {
             tokio::select! {
                 () = left() => {}
                 () = poll.ended() => {}
             }
         };
-        self.receive_with(nonce, Binding::First, principal, queue, request, left)
-            .await
+        let binding = Binding::First;
+        let received = self.receive_with(nonce, binding, principal, queue, request, left_or_ended);
+        let received = received.await?;
+
+        if poll.finish() && received.messages.is_empty() {
+            Box::pin(self.wait_out(queue, request, begun, left())).await;
+        }
+        Ok(received)
+    }
+
+    /// Lets a long poll that may lease no more last as long as any other empty one.
+    async fn wait_out(
+        self,
+        queue: &str,
+        request: ReceiveRequest,
+        begun: Instant,
+        left: impl Future<Output = ()>,
+    ) {
+        let queue = self.context.known_queue(queue);
+        let wait = queue.map_or(Duration::ZERO, |queue| request.wait(&queue));
+        tokio::select! {
+            () = tokio::time::sleep_until(begun + wait) => {}
+            () = left => {}
+            () = self.context.stopped() => {}
+        }
     }
 
     /// Ends a receive as soon as its caller loses the right to receive. The future of a principal

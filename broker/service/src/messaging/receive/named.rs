@@ -1,4 +1,4 @@
-//! Lets a repeat of a named receive end its long poll on this node.
+//! Lets a repeat of a named receive stop its long poll on this node from leasing.
 //!
 //! A client that stops closes its poll, asks what that has leased, and releases its messages. The
 //! close can arrive last, and the poll would then lease a released message for nobody.
@@ -48,6 +48,12 @@ impl Poll<'_> {
             // An error means that the repeat has gone too.
             let _ = is_ended.wait_for(|is_ended| *is_ended).await;
         }
+    }
+
+    /// Says that the receive leases no more. Returns whether a repeat has asked for that.
+    pub(super) fn finish(self) -> bool {
+        let is_ended = self.is_ended.as_ref();
+        is_ended.is_some_and(|is_ended| *is_ended.borrow())
     }
 }
 
