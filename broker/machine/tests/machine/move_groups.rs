@@ -24,7 +24,7 @@ pub(crate) struct Groups {
     pub(crate) taken: BTreeMap<(QueueId, Revision), MoveProgress>,
     /// The last part that was sent for each queue, with its target group.
     last: BTreeMap<QueueId, (GroupId, Proposal)>,
-    /// The next sequence to copy, for each queue whose move is in its first pass.
+    /// The next sequence to copy, for each queue whose move is in its first or only pass.
     pub(crate) first_pass: BTreeMap<QueueId, u64>,
 }
 
@@ -127,7 +127,9 @@ impl Groups {
         };
         for &(queue, taken) in &needs {
             match taken {
-                MoveProgress::Urgent { next } => self.first_pass.insert(queue, next),
+                MoveProgress::Urgent { next } | MoveProgress::Entries { next } => {
+                    self.first_pass.insert(queue, next)
+                }
                 _ => self.first_pass.remove(&queue),
             };
         }

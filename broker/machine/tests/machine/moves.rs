@@ -432,18 +432,45 @@ impl Run {
     }
 }
 
+fn compare(format: FormatVersion, steps: Vec<Op>) {
+    let mut run = Run::new(format);
+    for step in steps {
+        run.step(step);
+        run.compare();
+    }
+    run.finish_moves();
+    crate::salvage::check_cuts(&run.all);
+}
+
+#[test]
+fn a_redrive_passes_no_entry_that_a_move_in_one_pass_has_yet_to_bring() {
+    let hand_over = |queue| Op::HandOver(queue, 1, false);
+    let steps = vec![
+        Op::Send(1, 1, Some(279), None),
+        Op::Move(2, 3),
+        Op::Configure(1, None),
+        Op::Send(1, 1, None, None),
+        Op::Move(1, 3),
+        // The delay ends before the queue leaves, so the move needs no second pass.
+        Op::Wait(1_245),
+        hand_over(2),
+        Op::Adopt(3),
+        hand_over(1),
+        Op::Wait(755),
+        Op::Configure(1, None),
+        hand_over(2),
+        hand_over(1),
+        Op::Redrive(1, 1),
+    ];
+    compare(FormatVersion(5), steps);
+}
+
 proptest! {
     #[test]
     fn a_queue_that_moves_is_the_same_queue(
         format in FormatVersion::MIN.0..=FormatVersion::MAX.0,
         steps in vec(command(), 1..150),
     ) {
-        let mut run = Run::new(FormatVersion(format));
-        for step in steps {
-            run.step(step);
-            run.compare();
-        }
-        run.finish_moves();
-        crate::salvage::check_cuts(&run.all);
+        compare(FormatVersion(format), steps);
     }
 }

@@ -333,7 +333,9 @@ impl Naive {
             let to = redrive.to.or(source).filter(|to| *to != redrive.queue);
             let target = to.and_then(|to| group.queues.get_mut(&to));
             let (marks, how) = (entry.marks(), Entrance::Redriven);
-            let target = target.filter(|target| !target.is_at_byte_limit());
+            let target = target.filter(|target| {
+                !target.is_at_byte_limit() && !target.would_drop(1, entry.payload.len)
+            });
             let done = target.map(|target| target.append(at, entry.payload, Some(0), marks, how));
             matches!(done, Some(Ok(_)))
         })

@@ -499,6 +499,24 @@ fn compare(format: FormatVersion, steps: Vec<Step>) {
     assert_eq!(again.digest().unwrap(), run.group.machine.digest().unwrap());
 }
 
+#[test]
+fn a_redrive_drops_nothing_from_its_target_at_any_format_with_safe_repairs() {
+    let send = |queue, count| Op::Send(queue, vec![(None, None); count], None);
+    let drops_beyond_two = (0, None, Some(2), None, vec![]);
+    let ops = [
+        Op::Configure(4, drops_beyond_two),
+        send(4, 2),
+        send(2, 1),
+        Op::Redrive(2, Some(4), 1),
+        Op::Redrive(2, Some(4), 1),
+    ];
+
+    for format in FormatVersion::MIN.0..=FormatVersion::MAX.0 {
+        let steps = ops.iter().map(|op| Step::Batch(vec![op.clone()]));
+        compare(FormatVersion(format), steps.collect());
+    }
+}
+
 proptest! {
     #[test]
     fn the_machine_does_what_the_naive_model_does(
