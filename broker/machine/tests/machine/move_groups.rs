@@ -24,7 +24,7 @@ pub(crate) struct Groups {
     pub(crate) taken: BTreeMap<(QueueId, Revision), MoveProgress>,
     /// The last part that was sent for each queue, with its target group.
     last: BTreeMap<QueueId, (GroupId, Proposal)>,
-    /// The next sequence to copy, for each queue whose move is in its first or only pass.
+    /// The next sequence to copy for each moving queue. Absent during a second pass.
     pub(crate) first_pass: BTreeMap<QueueId, u64>,
 }
 

@@ -443,7 +443,7 @@ fn compare(format: FormatVersion, steps: Vec<Op>) {
 }
 
 #[test]
-fn a_redrive_passes_no_entry_that_a_move_in_one_pass_has_yet_to_bring() {
+fn a_redrive_during_a_single_pass_move_does_not_skip_entries_in_transit() {
     let hand_over = |queue| Op::HandOver(queue, 1, false);
     let steps = vec![
         Op::Send(1, 1, Some(279), None),
@@ -451,7 +451,7 @@ fn a_redrive_passes_no_entry_that_a_move_in_one_pass_has_yet_to_bring() {
         Op::Configure(1, None),
         Op::Send(1, 1, None, None),
         Op::Move(1, 3),
-        // The delay ends before the queue leaves, so the move needs no second pass.
+        // The delay expires before the handover starts, so all entries are copied in one pass.
         Op::Wait(1_245),
         hand_over(2),
         Op::Adopt(3),

@@ -500,7 +500,7 @@ fn compare(format: FormatVersion, steps: Vec<Step>) {
 }
 
 #[test]
-fn a_redrive_drops_nothing_from_its_target_at_any_format_with_safe_repairs() {
+fn a_redrive_into_a_full_queue_matches_the_model_at_every_format() {
     let send = |queue, count| Op::Send(queue, vec![(None, None); count], None);
     let drops_beyond_two = (0, None, Some(2), None, vec![]);
     let ops = [

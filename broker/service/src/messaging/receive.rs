@@ -112,8 +112,8 @@ impl<'a> Messaging<'a> {
     }
 
     /// Like `receive`, for a named attempt. If an earlier request with this name leased messages
-    /// that are not settled yet, those messages are returned again. With a wait of 0, it first stops
-    /// such a request that still waits on this node from leasing any.
+    /// that are not settled yet, those messages are returned again. With a wait of 0, any such
+    /// request that is still waiting on this node stops leasing first.
     ///
     /// # Errors
     /// As [`Self::receive`].
@@ -164,7 +164,7 @@ impl<'a> Messaging<'a> {
         Ok(received)
     }
 
-    /// Lets a long poll that may lease no more last as long as any other empty one.
+    /// Keeps a long poll open until it times out, the client disconnects or the node stops.
     async fn wait_out(
         self,
         queue: &str,

@@ -1,7 +1,7 @@
 //! One guard judges every change: the same edit gets the same verdict through every way in.
 //!
-//! By default each edit takes each way once. `GUARD_TABLE=K/N` tries every N-th of all
-//! combinations.
+//! By default each edit takes each way once. `GUARD_TABLE=K/N` splits all combinations into N
+//! parts, and runs part K.
 
 mod case;
 mod members;
@@ -150,7 +150,7 @@ fn on_three_nodes_an_edit_gets_the_same_verdict_through_every_way_in() {
 
     let mut cases = cases();
     if table_part().is_none() {
-        // These two ways cover the two kinds of scores that nodes exchange.
+        // One change and one deployment, since nodes report their scores separately.
         cases.retain(|case| matches!(case.way, Way::ApplyBeside | Way::PluginDeploy));
     }
     check(cases, &cluster.urls());

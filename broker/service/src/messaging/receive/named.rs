@@ -1,4 +1,4 @@
-//! Lets a repeat of a named receive stop its long poll on this node from leasing.
+//! Tracks the named long polls on this node, so that a retry can stop them from leasing messages.
 //!
 //! A client that stops closes its poll, asks what that has leased, and releases its messages. The
 //! close can arrive last, and the poll would then lease a released message for nobody.
@@ -50,7 +50,7 @@ impl Poll<'_> {
         }
     }
 
-    /// Says that the receive leases no more. Returns whether a repeat has asked for that.
+    /// Unregisters the poll, which unblocks a waiting retry. Returns whether a retry stopped it.
     pub(super) fn finish(self) -> bool {
         let is_ended = self.is_ended.as_ref();
         is_ended.is_some_and(|is_ended| *is_ended.borrow())

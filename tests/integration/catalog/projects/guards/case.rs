@@ -12,7 +12,7 @@ const BATCH_EVENTS: usize = 50;
 /// With fewer retained events, `lookup push` would switch at once.
 const RETAINED_EVENTS: usize = 200;
 
-/// The longest pause in the traffic, since a round need not change the score.
+/// The next batch is published after this long, even if the score has not changed.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Only ends a wait that hangs.
@@ -139,10 +139,10 @@ impl Case {
         }
     }
 
-    /// Returns the subscription after its trial.
+    /// Publishes batches until the trial ends, and returns the subscription.
     ///
-    /// A node compares events on a quarter of a core, and skips those that it cannot keep up with.
-    /// So each round waits for the score to move: more traffic would only slow the guard down.
+    /// Waits for the score to change between batches. Comparisons are limited to a quarter of a
+    /// core, so publishing faster would add load without giving the guard more evidence.
     fn publish_until_decided(&self, clients: &[Client]) -> Value {
         let mut round = 0;
         let mut last_round: Option<(Value, Instant)> = None;
