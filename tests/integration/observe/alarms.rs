@@ -92,6 +92,11 @@ fn an_alarm_notifies_when_it_fires_and_when_it_resolves() {
     assert!(posted.headers["webhook-signature"].starts_with("v1,"));
     assert_eq!(drain(&client, "orders-eu").len(), 3);
     eventually("the end", PERIODS_MAX, || endpoint.posted().len() == 2);
+
+    // Notifiers do not wait for each other, so the queue may come after the webhook.
+    eventually("both notifications in the queue", PERIODS_MAX, || {
+        client.read("/v1/queues/log")["counters"]["ready"] == 2
+    });
     let told = receive(&client, "log", 10);
     let kinds: Vec<_> = told.iter().map(|it| &it["event"]["type"]).collect();
     assert_eq!(kinds, ["millrace.alarm.firing", "millrace.alarm.cleared"]);
