@@ -459,6 +459,23 @@ fn an_empty_or_broad_erasure_is_refused_and_changes_nothing() {
 }
 
 #[test]
+fn only_the_position_of_an_erasure_may_be_larger_than_a_configuration() {
+    let broker = Broker::start();
+    let client = broker.client();
+
+    let large_filter = json!({"filter": {"match": vec![json!({"": 0}); 80_000]}});
+    let response = client.post("/v1/erase", &large_filter);
+    assert_contains(&response.text(), "the filter exceeds 524288 bytes");
+    response.fails(413, "body_too_large");
+
+    // The position is read, and is refused only for its content.
+    let large_position = json!({"filter": {"tags": ["a"]}, "after": "a".repeat(1_000_000)});
+    let response = client.post("/v1/erase", &large_position);
+    assert_contains(&response.text(), "/after");
+    response.fails(400, "invalid_value");
+}
+
+#[test]
 #[ignore = "needs script; run by tests/run integration"]
 fn a_broad_erasure_asks_twice() {
     let (broker, client) = shop();

@@ -257,7 +257,7 @@ pub const CODES: &[Code] = &[
     code(413, "batch_too_large", "A request has more events, receipts or bytes than allowed.")
         .fix("Send fewer events or receipts in one request."),
     code(413, "body_too_large", "The body is larger than allowed.")
-        .fix("Send smaller requests; the limit is 4 MiB."),
+        .fix("Send smaller requests; `detail` has the limit."),
     code(413, "component_too_large", "The WebAssembly component is larger than allowed.")
         .fix("Build the plugin without debug information; the limit is 64 MiB."),
     code(413, "lookup_too_large", "The lookup is larger than allowed.")
