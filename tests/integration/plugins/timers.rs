@@ -9,7 +9,8 @@ use millrace_tests::{Broker, Client, assert_contains, assert_contains_all, event
 use serde_json::{Value, json};
 
 use crate::scene::{
-    audit, backtest_report, consume, get, jq, post_all, queue, receive, subscribe, topic,
+    audit, backtest_report, consume, get, jq, post_all, queue, queue_with, receive, subscribe,
+    topic,
 };
 
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
@@ -122,9 +123,13 @@ fn a_choice_that_a_timer_would_lose_parks_its_event() {
 
 #[test]
 fn timers_wait_for_a_full_queue_and_show_as_overdue() {
-    let (mut broker, client) = start(&running(&[debounce(0.1)]));
-    let small = json!({"max_entries": 2});
-    client.update("/v1/queues/q", &small);
+    let mut broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "t");
+    // A standard queue does not keep the order of arrival during a move.
+    queue_with(&client, "q", &json!({"kind": "fifo", "max_entries": 2}));
+    subscribe(&client, "t", "s", &running(&[debounce(0.1)]));
+
     publish(&client, &[("a", 1), ("b", 2), ("c", 3), ("d", 4)]);
     eventually("overdue timers", TIMEOUT, || {
         let cursor = read(&client, "cursor");

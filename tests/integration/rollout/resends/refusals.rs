@@ -116,7 +116,8 @@ fn a_resend_needs_redrive_and_peek_only_for_a_filter_or_acks() {
 
 #[test]
 fn a_resend_is_audited_with_its_count_and_a_dry_run_is_not() {
-    let broker = Broker::start();
+    // The test counts the records of one step, and a move can end a step early.
+    let broker = Broker::start_with(Broker::stop_shuffling);
     let client = broker.client();
     set_up(&client, &json!({}));
     let start = mark_time();
