@@ -89,8 +89,10 @@ fn each_fault_of_the_network_comes_first() {
     let cluster = Cluster::start_on_hosts(3);
     let hosts = cluster.hosts();
     hosts.lose(30);
-    wait_for_first(&cluster.url(1), |code, _| {
-        ["node_unsteady", "node_away", "no_leader"].contains(&code)
+    wait_for_first(&cluster.url(1), |code, text| {
+        // A large probe needs several packets, so random loss hits it most often.
+        let names_loss = code == "nodes_cut_off" && text.ends_with("large ones are lost");
+        names_loss || ["node_unsteady", "node_away", "no_leader"].contains(&code)
     });
     hosts.heal();
     wait_until_whole(&cluster);
