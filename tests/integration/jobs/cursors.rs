@@ -7,7 +7,9 @@ use std::{fs, io};
 use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{drain, publish, queue, queue_with, receive, shipped, subscribe, topic, upload};
+use crate::scene::{
+    drain, message_of, publish, queue, queue_with, receive, shipped, subscribe, topic, upload,
+};
 
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
 const SOON: Duration = Duration::from_secs(20);
@@ -60,9 +62,7 @@ fn a_new_subscription_goes_through_the_past_and_on_over_a_crash() {
     let told = client.get("/v1/topics/t/events/7?explain=true").with(200);
     let told = told.json()["subscriptions"][0].clone();
     assert_eq!(told["outcome"], "delivered", "{told}");
-    // A message that came from another group is found by its content.
-    let message = told["to"][0].get("found").unwrap_or(&told["to"][0]);
-    assert_eq!(message["sequence"], 7, "{told}");
+    assert_eq!(message_of(&told["to"][0])["sequence"], 7, "{told}");
 }
 
 #[test]

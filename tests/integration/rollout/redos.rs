@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
 use crate::scene::{
-    BATCH, await_counter, await_move, cli_stdout, counter, drain, french, move_to, orders, publish,
-    queue, receive, rules, settle, shipped, subscribe, topic, upload, upload_version, wait_for_job,
-    words,
+    BATCH, await_counter, await_move, cli_stdout, counter, drain, french, message_of, move_to,
+    orders, publish, queue, receive, rules, settle, shipped, subscribe, topic, upload,
+    upload_version, wait_for_job, words,
 };
 
 const REDO: &str = "/v1/topics/orders/subscriptions/route/redo";
@@ -70,7 +70,7 @@ fn wrong_messages_are_taken_back_and_missing_ones_sent_once() {
     let told = &event["subscriptions"][0];
     assert_eq!(told["plugin"], "router@1.1.0", "{event}");
     assert_eq!(told["to"][0]["queue"], "eu", "{event}");
-    assert_eq!(told["to"][0]["state"], "ready", "{event}");
+    assert_eq!(message_of(&told["to"][0])["state"], "ready", "{event}");
 
     // The consumer gives back what it had: that is wrong now, and nothing else is.
     settle(&client, "eu", "nack", &taken[1..], json!({})).expect(200);

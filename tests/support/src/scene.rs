@@ -241,3 +241,10 @@ pub fn wait_for_job(client: &Client, path: &str, most: Duration) -> Value {
     }
     last
 }
+
+/// Returns the message of a delivery in an explanation. If it has left its queue or came from
+/// another group, that is the one which the search found.
+#[must_use]
+pub fn message_of(delivery: &Value) -> &Value {
+    delivery.get("found").unwrap_or(delivery)
+}
