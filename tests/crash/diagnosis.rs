@@ -90,7 +90,7 @@ fn each_fault_of_the_network_comes_first() {
     let hosts = cluster.hosts();
     hosts.lose(30);
     wait_for_first(&cluster.url(1), |code, text| {
-        // A large probe needs several packets, so random loss hits it most often.
+        // Large probes span several packets, so random loss can be reported as a lossy link.
         let names_loss = code == "nodes_cut_off" && text.ends_with("large ones are lost");
         names_loss || ["node_unsteady", "node_away", "no_leader"].contains(&code)
     });

@@ -468,7 +468,7 @@ fn only_the_position_of_an_erasure_may_be_larger_than_a_configuration() {
     assert_contains(&response.text(), "the filter exceeds 524288 bytes");
     response.fails(413, "body_too_large");
 
-    // The position is read, and is refused only for its content.
+    // A large `after` passes the size check, and fails validation instead.
     let large_position = json!({"filter": {"tags": ["a"]}, "after": "a".repeat(1_000_000)});
     let response = client.post("/v1/erase", &large_position);
     assert_contains(&response.text(), "/after");

@@ -93,7 +93,7 @@ fn an_alarm_notifies_when_it_fires_and_when_it_resolves() {
     assert_eq!(drain(&client, "orders-eu").len(), 3);
     eventually("the end", PERIODS_MAX, || endpoint.posted().len() == 2);
 
-    // Notifiers do not wait for each other, so the queue may come after the webhook.
+    // Notifiers run independently, so the webhook may be notified before the queue.
     eventually("both notifications in the queue", PERIODS_MAX, || {
         client.read("/v1/queues/log")["counters"]["ready"] == 2
     });

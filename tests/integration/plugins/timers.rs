@@ -126,7 +126,7 @@ fn timers_wait_for_a_full_queue_and_show_as_overdue() {
     let mut broker = Broker::start();
     let client = broker.client();
     topic(&client, "t");
-    // A standard queue does not keep the order of arrival during a move.
+    // Use a FIFO queue, because a standard queue can reorder messages during a move.
     queue_with(&client, "q", &json!({"kind": "fifo", "max_entries": 2}));
     subscribe(&client, "t", "s", &running(&[debounce(0.1)]));
 

@@ -242,8 +242,8 @@ pub fn wait_for_job(client: &Client, path: &str, most: Duration) -> Value {
     last
 }
 
-/// Returns the message of a delivery in an explanation. If it has left its queue or came from
-/// another group, that is the one which the search found.
+/// Returns a delivery's `found` entry, or the delivery itself if it has none. An explanation uses
+/// `found` for a message that has left its queue or was sent to another group.
 #[must_use]
 pub fn message_of(delivery: &Value) -> &Value {
     delivery.get("found").unwrap_or(delivery)

@@ -30,7 +30,7 @@ pub(crate) async fn step(mut call: Call) -> Reply {
     Ok(json::response(StatusCode::OK, &step))
 }
 
-/// Refuses a filter that is larger than a configuration. Parsed, it can take 100 times its size.
+/// Rejects an oversized filter before it is parsed, which takes far more memory than its text.
 fn check_filter_size(body: &[u8]) -> Result<(), Failure> {
     let UnparsedFilter { filter } = json::parse(body).map_err(|failure| unquoted(&failure))?;
 

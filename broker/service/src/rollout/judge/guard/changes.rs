@@ -35,7 +35,7 @@ impl Rollout<'_> {
 
         let rollout = self.owned();
         let drive_one = move |change, task| drive(rollout.clone(), change, task);
-        // Committing a decision stops the task. Cancelling it then would lose the log line.
+        // A committed decision stops this task. Stop gracefully, so that it is still logged.
         let stop = Stop::Graceful(Duration::ZERO);
         supervisor.spawn_each("changes", stop, open_changes, drive_one);
         supervisor.spawn_while("change_scores", |_| true, self.owned(), tidy);
