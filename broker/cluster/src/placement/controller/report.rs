@@ -92,7 +92,13 @@ fn warnings(state: &State) -> Vec<String> {
     warnings.extend(group_warning(
         state,
         "no leader responds: start a majority of the replicas",
-        |_, group| group.leader.is_none(),
+        |_, group| group.leader.is_none() && !majority_responds(state, group),
+    ));
+    warnings.extend(group_warning(
+        state,
+        "no leader responds, although a majority of the replicas is running: if this persists, \
+         check their network and disks",
+        |_, group| group.leader.is_none() && majority_responds(state, group),
     ));
     warnings.extend(group_warning(
         state,
@@ -138,6 +144,11 @@ fn group_warning(
         .filter(|(id, group)| is_affected(**id, group));
     let ids: Vec<_> = affected.map(|(id, _)| id.to_string()).collect();
     (!ids.is_empty()).then(|| format!("{problem} (groups: {})", ids.join(", ")))
+}
+
+fn majority_responds(state: &State, group: &GroupState) -> bool {
+    let responding = group.nodes.iter().filter(|node| state.responds(**node));
+    responding.count() * 2 > group.nodes.len()
 }
 
 /// Whether a data group has fewer replicas on living nodes than the settings ask for.

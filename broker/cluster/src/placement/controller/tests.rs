@@ -227,6 +227,22 @@ fn a_node_is_replaced_only_when_it_is_dead_and_most_nodes_respond() {
 }
 
 #[test]
+fn a_group_without_a_leader_asks_to_start_replicas_only_if_they_are_down() {
+    let mut state = cluster(5, 1, 0);
+    state.groups.get_mut(&GroupId::DATA).unwrap().leader = None;
+
+    node(&mut state, 2).health = NodeHealth::Silent;
+    let with_majority = warnings(&state);
+    assert!(with_majority.contains("check their network and disks (groups: 1)"));
+    assert!(!with_majority.contains("start a majority"));
+
+    node(&mut state, 3).health = NodeHealth::Silent;
+    let without_majority = warnings(&state);
+    assert!(without_majority.contains("start a majority of the replicas (groups: 1)"));
+    assert!(!without_majority.contains("check their network"));
+}
+
+#[test]
 fn a_low_disk_is_relieved_by_no_more_than_it_needs() {
     let mut state = cluster(4, 8, 0);
     converge(&mut state);
