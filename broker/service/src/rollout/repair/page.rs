@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::base::unknown::UnknownReason;
-use millrace_model::catalog::TopicRoute;
+use millrace_model::catalog::{ChangeMember, TopicRoute};
 use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::query::EventRecord;
 use millrace_model::messaging::output::UNTOUCHED;
@@ -46,8 +46,7 @@ pub(super) struct TopicRedo<'r> {
     first: u64,
     /// The filters of the topic through which events can reach a member.
     reach: Reach,
-    /// Whether the change has altered the topic's schema or another of its checks, and not the
-    /// admission before them.
+    /// Whether the change has altered the topic's schema or another of its checks.
     edits_checks: bool,
     selector: Selector<'r>,
     today: Today<'r>,
@@ -95,9 +94,9 @@ impl<'r> TopicRedo<'r> {
 
         let id = route.topic.admission_id();
         let topic = scope.change().and_then(|change| change.members.get(&id));
+        let edited_fields = topic.map(ChangeMember::fields).unwrap_or_default();
         Self {
-            edits_checks: topic
-                .is_some_and(|topic| !topic.fields().is_empty() && topic.admissions().is_none()),
+            edits_checks: edited_fields.iter().any(|field| *field != "version"),
             rollout,
             scope,
             rights,
@@ -273,7 +272,7 @@ impl<'r> TopicRedo<'r> {
         if !case.is_in_scope(self.scope) {
             return Ok(None);
         }
-        if self.edits_checks && self.today.refuses(stored).await {
+        if self.is_refused_after_edit(&case).await? {
             return Ok(Some(Difference {
                 left: [Left::Fails].into(),
                 ..Difference::default()
@@ -311,6 +310,26 @@ impl<'r> TopicRedo<'r> {
         }
         difference.left.extend(effect.left);
         Ok(Some(difference))
+    }
+
+    /// Returns whether the change has edited the topic, whose checks now refuse an event. They see
+    /// it after the admission in force, which may add a field that the schema requires.
+    async fn is_refused_after_edit(&mut self, case: &Case<'_>) -> Result<bool, ServiceError> {
+        let admissions = &mut self.selector.admissions;
+        if !self.edits_checks && !admissions.is_edited() {
+            return Ok(false);
+        }
+
+        let readmitted = admissions.readmit(case.published, case.stored).await?;
+        let Some(altered) = &readmitted.altered else {
+            return Ok(self.edits_checks && self.today.refuses(case.stored).await);
+        };
+
+        // The caller can still choose the stored form with `--admission skip`.
+        if readmitted.is_undecided && !self.today.refuses(case.stored).await {
+            return Ok(false);
+        }
+        Ok(self.today.refuses(altered).await)
     }
 
     async fn compare(

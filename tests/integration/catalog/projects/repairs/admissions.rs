@@ -112,3 +112,26 @@ fn a_redo_leaves_events_whose_pseudonym_a_subscription_would_hash_again() {
         await_ready(&broker.client(), [6, 0, 0]);
     }
 }
+
+#[test]
+fn a_redo_counts_what_the_schema_refuses_after_an_edited_admission() {
+    let renaming = "admission: {jq: '.amount = .total'}";
+    let small_amounts = "schema: {properties: {amount: {maximum: 3}}}";
+    let required_small_amounts = "schema: {required: [amount], properties: {amount: {maximum: 3}}}";
+    let with_topic = |settings: &str| {
+        routed(&[&by_size(9, "{total}")]).replace("orders: {}", &format!("orders: {{{settings}}}"))
+    };
+
+    for (before, schema) in [("", required_small_amounts), (small_amounts, small_amounts)] {
+        let (broker, project) = Checkout::applied(&with_topic(before));
+        let client = broker.client();
+        publish_kind(&client, "order", 6);
+        force(&project, &with_topic(&format!("{renaming}, {schema}")));
+
+        // Both sides send the same messages, but the totals 4 and 5 would now be refused.
+        let results = redo(&project, "");
+        assert_eq!(results["failed"], 2, "{results}");
+        assert_eq!(results["changed"], 0, "{results}");
+        await_ready(&client, [6, 0, 0]);
+    }
+}
