@@ -316,20 +316,21 @@ impl<'r> TopicRedo<'r> {
     /// it after the admission in force, which may add a field that the schema requires.
     async fn is_refused_after_edit(&mut self, case: &Case<'_>) -> Result<bool, ServiceError> {
         let admissions = &mut self.selector.admissions;
-        if !self.edits_checks && !admissions.is_edited() {
+        let edits_admission = admissions.is_edited();
+        if !self.edits_checks && !edits_admission {
             return Ok(false);
         }
 
         let readmitted = admissions.readmit(case.published, case.stored).await?;
-        let Some(altered) = &readmitted.altered else {
-            return Ok(self.edits_checks && self.today.refuses(case.stored).await);
+        let checked = match &readmitted.altered {
+            // The replaced admission may have removed what the schema requires. The selector counts
+            // such an event under that cause.
+            _ if readmitted.is_undecided && edits_admission => return Ok(false),
+            Some(altered) if !readmitted.is_undecided => altered,
+            _ if self.edits_checks => case.stored,
+            _ => return Ok(false),
         };
-
-        // The caller can still choose the stored form with `--admission skip`.
-        if readmitted.is_undecided && !self.today.refuses(case.stored).await {
-            return Ok(false);
-        }
-        Ok(self.today.refuses(altered).await)
+        Ok(self.today.refuses(checked).await)
     }
 
     async fn compare(

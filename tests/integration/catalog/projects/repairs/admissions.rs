@@ -135,3 +135,15 @@ fn a_redo_counts_what_the_schema_refuses_after_an_edited_admission() {
         await_ready(&client, [6, 0, 0]);
     }
 }
+
+#[test]
+fn a_redo_does_not_blame_the_schema_for_what_the_replaced_admission_removed() {
+    let (broker, project) = Checkout::applied(&file("del(.card)", 3));
+    publish_kind(&broker.client(), "order", 3);
+    let with_cards = file("", 3).replace("orders: {}", "orders: {schema: {required: [card]}}");
+    force(&project, &with_cards);
+
+    let results = redo(&project, "");
+    assert_eq!(results["failed"], 0, "{results}");
+    assert_unknown(&results, "after_admission", 3);
+}
