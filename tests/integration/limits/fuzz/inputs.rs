@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
@@ -31,12 +31,7 @@ pub(super) fn fuzz(
     let folder = repository()
         .join("tests/integration/limits/fuzz/corpora")
         .join(corpus);
-    // Git keeps no empty folder.
-    fs::create_dir_all(&folder).expect("a corpus");
-    let files = fs::read_dir(&folder).expect("a corpus");
-    let mut inputs: Vec<_> = files
-        .map(|file| fs::read(file.expect("a file").path()).expect("an input"))
-        .collect();
+    let mut inputs = read_corpus(&folder);
     inputs.extend_from_slice(more);
     let seconds = std::env::var("FUZZ_SECONDS").ok();
     let seconds = seconds.map_or(SECONDS, |told| told.parse().expect("a number"));
@@ -55,10 +50,23 @@ pub(super) fn fuzz(
     println!("{corpus}: {count} inputs");
 }
 
-fn keep(folder: &std::path::Path, input: &[u8]) -> PathBuf {
+/// An empty corpus has no folder in Git, and the checkout may be read-only.
+fn read_corpus(folder: &Path) -> Vec<Vec<u8>> {
+    if !folder.exists() {
+        return Vec::new();
+    }
+
+    let files = fs::read_dir(folder).expect("a corpus");
+    files
+        .map(|file| fs::read(file.expect("a file").path()).expect("an input"))
+        .collect()
+}
+
+fn keep(folder: &Path, input: &[u8]) -> PathBuf {
     let mut hasher = DefaultHasher::new();
     input.hash(&mut hasher);
     let file = folder.join(format!("found-{:016x}", hasher.finish()));
+    fs::create_dir_all(folder).expect("a corpus");
     fs::write(&file, input).expect("written");
     file
 }
