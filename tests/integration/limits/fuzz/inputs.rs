@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -42,15 +43,17 @@ pub(super) fn fuzz(
             None => changed(&mut random, &inputs, words),
         };
         if let Err(why) = check(&input) {
-            let file = keep(&folder, &input);
-            panic!("{why}: the input is kept in {}", file.display());
+            match keep(&folder, &input) {
+                Ok(file) => panic!("{why}: the input is kept in {}", file.display()),
+                Err(error) => panic!("{why}: cannot save `{}`: {error}", input.escape_ascii()),
+            }
         }
         count += 1;
     }
     println!("{corpus}: {count} inputs");
 }
 
-/// An empty corpus has no folder in Git, and the checkout may be read-only.
+/// Reads the inputs of a corpus. A missing folder counts as empty, since Git omits empty folders.
 fn read_corpus(folder: &Path) -> Vec<Vec<u8>> {
     if !folder.exists() {
         return Vec::new();
@@ -62,13 +65,13 @@ fn read_corpus(folder: &Path) -> Vec<Vec<u8>> {
         .collect()
 }
 
-fn keep(folder: &Path, input: &[u8]) -> PathBuf {
+fn keep(folder: &Path, input: &[u8]) -> io::Result<PathBuf> {
     let mut hasher = DefaultHasher::new();
     input.hash(&mut hasher);
     let file = folder.join(format!("found-{:016x}", hasher.finish()));
-    fs::create_dir_all(folder).expect("a corpus");
-    fs::write(&file, input).expect("written");
-    file
+    fs::create_dir_all(folder)?;
+    fs::write(&file, input)?;
+    Ok(file)
 }
 
 /// One of the inputs with some changes.

@@ -312,8 +312,8 @@ impl<'r> TopicRedo<'r> {
         Ok(Some(difference))
     }
 
-    /// Returns whether the change has edited the topic, whose checks now refuse an event. They see
-    /// it after the admission in force, which may add a field that the schema requires.
+    /// Returns whether the edited topic would now refuse an event. The current admission runs
+    /// first, because it may add a field that the schema requires.
     async fn is_refused_after_edit(&mut self, case: &Case<'_>) -> Result<bool, ServiceError> {
         let admissions = &mut self.selector.admissions;
         let edits_admission = admissions.is_edited();
