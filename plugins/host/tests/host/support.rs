@@ -89,6 +89,14 @@ fn compilation(folder: &Path) -> Compilation {
     }
 }
 
+/// Returns a folder in `target/tmp`. The path follows the test binary, because `tests/stress` runs
+/// a copy as a user who cannot write to the checkout.
+fn shared_cache() -> PathBuf {
+    let binary = std::env::current_exe().unwrap();
+    let target = binary.ancestors().nth(6).unwrap();
+    target.join("tmp/millrace/compiled")
+}
+
 pub(crate) fn name(text: &str) -> Name {
     Name::new(text).unwrap()
 }
@@ -115,8 +123,7 @@ impl World {
     pub(crate) fn with(limits: Limits) -> Self {
         let folder = TempDir::new().unwrap();
         let mut compilation = compilation(folder.path());
-        let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("millrace/compiled");
-        compilation.shared_folder = Some(cache);
+        compilation.shared_folder = Some(shared_cache());
         Self::compiling(limits, folder, compilation)
     }
 
