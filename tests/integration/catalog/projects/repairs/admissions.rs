@@ -147,3 +147,24 @@ fn a_redo_does_not_blame_the_schema_for_what_the_replaced_admission_removed() {
     assert_eq!(results["failed"], 0, "{results}");
     assert_unknown(&results, "after_admission", 3);
 }
+
+#[test]
+fn a_redo_corrects_events_that_meet_the_schema_through_a_later_admission() {
+    let schema = "schema: {required: [amount]}";
+    let with_topic = |settings: &str| {
+        routed(&[&by_size(3, ".")]).replace("orders: {}", &format!("orders: {{{settings}}}"))
+    };
+    let (broker, project) = Checkout::applied(&file("", 9));
+    let client = broker.client();
+    publish_kind(&client, "order", 6);
+    force(&project, &with_topic(schema));
+    force(
+        &project,
+        &with_topic(&format!("admission: {{jq: '.amount = .total'}}, {schema}")),
+    );
+
+    let results = redo(&project, "2 --fix");
+    assert_eq!(results["failed"], 0, "{results}");
+    await_ready(&client, [4, 2, 0]);
+    assert_eq!(fields(&client, "b", "amount"), json!([4, 5]));
+}
