@@ -144,13 +144,13 @@ pub(super) fn ways_on(
     add(
         has("other_admission"),
         "to route them as they are stored, which keeps their pseudonyms, but delivers fields that \
-         only the admission in force removes",
+         only the admission in force removes (it needs `peek` on their topics)",
         &["--admission", "skip"],
     );
 
     add(
         has("forbidden"),
-        "someone with the missing rights can run the same redo",
+        "someone with the missing rights can run the same redo, with their own credentials",
         &[],
     );
     add(
