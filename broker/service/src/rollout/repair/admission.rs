@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use millrace_model::Pipeline;
 use millrace_model::catalog::{RoutingChange, TopicRoute};
 use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::messaging::output::{self, UNTOUCHED};
 use millrace_model::rollout::change::{Acceptance, AdmissionChoice, ChangeState, Side};
 use millrace_model::router::Admitted;
+use millrace_model::{Pipeline, Revision};
 
 use super::history::Published;
 use super::outputs::Input;
@@ -26,6 +26,13 @@ pub(super) struct Readmitted {
     pub(super) is_refused: bool,
     /// Whether the caller has yet to choose between the two forms.
     pub(super) is_undecided: bool,
+}
+
+/// The form in which an earlier redo may have routed an event, instead of the stored one.
+pub(super) struct RedoneForm {
+    pub(super) input: Input,
+    /// The admission that was in force at that redo.
+    admission: Pipeline,
 }
 
 /// Runs the admissions that one topic has had.
@@ -126,6 +133,53 @@ impl<'a> Admissions<'a> {
         Ok(readmitted)
     }
 
+    /// Runs the admission that was in force at the redo of `revision`. Returns `None` if that gives
+    /// no other form than the stored one.
+    pub(super) async fn form_in_redo(
+        &mut self,
+        revision: Revision,
+        published: Published<'_>,
+        stored: &Input,
+    ) -> Result<Option<RedoneForm>, ServiceError> {
+        // `skip` sends stored events, which must not replace messages that a redo has redacted.
+        if self.scope.request.admission == Some(AdmissionChoice::Skip) {
+            return Ok(None);
+        }
+
+        let at_redo = Acceptance {
+            revision,
+            is_tried: false,
+            ..published.acceptance
+        };
+        let Some(admission) = self.history.storing(at_redo) else {
+            return Ok(None);
+        };
+        let has_stored = self.history.storing(published.acceptance).as_ref() == Some(&admission);
+        if has_stored || !self.can_run(&admission) {
+            return Ok(None);
+        }
+
+        Ok(match self.admit(&admission, published).await? {
+            Ok(Some(event)) if output::content(&event) != stored.resolve(UNTOUCHED) => {
+                let input = Input::new(event);
+                Some(RedoneForm { input, admission })
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns whether the admission in force has made this form.
+    pub(super) fn is_current(&self, form: &RedoneForm) -> bool {
+        form.admission[..] == *self.in_force()
+    }
+
+    fn can_run(&self, stages: &[PluginBinding]) -> bool {
+        let catalog = &self.scope.catalog;
+        stages
+            .iter()
+            .all(|stage| catalog.check_stage_exists(stage).is_ok())
+    }
+
     /// Returns whether the admission has given up a secret with which it stored an event, and a
     /// subscription on the way to one of `corrected` has gained one. The two can have other names.
     pub(super) fn would_hash_twice(&self, acceptance: Acceptance, corrected: &[usize]) -> bool {
@@ -158,29 +212,28 @@ impl<'a> Admissions<'a> {
         })
     }
 
-    /// Returns whether a change has altered the admission in a way that matters to an event.
+    /// Returns whether a change has altered the admission in a way that matters to an event, which
+    /// was routed in `form` or as it is stored.
     pub(super) async fn is_altered_by(
         &mut self,
         change: &RoutingChange,
         published: Published<'_>,
+        form: Option<&RedoneForm>,
     ) -> Result<bool, ServiceError> {
         let mut changes = self.history.changes.iter();
         let Some(&(_, [old, new])) = changes.find(|(other, _)| other.number == change.number)
         else {
             return Ok(false);
         };
-        let storing = self.history.storing(published.acceptance);
-        if storing
-            .as_ref()
-            .is_some_and(|stages| stages[..] == *self.in_force())
-        {
+        let applied = match form {
+            Some(form) => Some(form.admission.clone()),
+            None => self.history.storing(published.acceptance),
+        };
+        if applied.as_deref() == Some(self.in_force()) {
             return Ok(false);
         }
 
-        let catalog = &self.scope.catalog;
-        let mut stages = old.iter().chain(new);
-        let can_run = stages.all(|stage| catalog.check_stage_exists(stage).is_ok());
-        if !can_run || storing.is_some_and(|stages| stages[..] == *new) {
+        if !self.can_run(old) || !self.can_run(new) || applied.as_deref() == Some(new) {
             return Ok(true);
         }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::TopicRoute;
 use millrace_model::config::routing::DestinationRef;
+use millrace_model::messaging::output::UNTOUCHED;
 use millrace_model::rollout::change::{Rules, Side};
 use millrace_model::{Lane, QueueId, Revision, Timestamp, TopicId};
 
@@ -94,8 +95,8 @@ pub(super) struct Selector<'s> {
     pub(super) routings: Routings<'s>,
     pub(super) admissions: Admissions<'s>,
     pub(super) foreign_topics: BTreeSet<TopicId>,
-    /// The results for the present event, by routing and by whether it was admitted again.
-    results: Vec<(Routing, bool, Arc<Outputs>)>,
+    /// The results for the present event, by routing and by the hash of its readmitted form.
+    results: Vec<(Routing, Option<u64>, Arc<Outputs>)>,
 }
 
 impl<'s> Selector<'s> {
@@ -131,7 +132,17 @@ impl<'s> Selector<'s> {
         self.results.clear();
         let recorded = Arc::new(self.reader(case.stored).record(case.entries));
 
+        // After a redo with the admission in force, its repeat has no choice left to ask for.
         let mut effect = Effect::default();
+        let redone = self.recorded_readmission(case, &recorded).await?;
+        let is_readmitted = redone.is_some();
+        if is_readmitted {
+            effect.readmitted = Some(Arc::new(Readmitted {
+                altered: redone,
+                ..Readmitted::default()
+            }));
+        }
+
         for moment in case.moments(self.scope) {
             let mistakes = moment.mistakes();
             if mistakes.is_empty() && !self.scope.renews_all() {
@@ -177,7 +188,7 @@ impl<'s> Selector<'s> {
         }
 
         let looks_right = effect.altered.is_empty() && effect.left.is_empty();
-        if looks_right && self.admissions.is_stored_by_replaced(acceptance) {
+        if looks_right && !is_readmitted && self.admissions.is_stored_by_replaced(acceptance) {
             effect.left.insert(Left::Unrestored);
         }
         Ok(effect)
@@ -217,10 +228,13 @@ impl<'s> Selector<'s> {
         effect: &mut Effect,
     ) -> Result<(), ServiceError> {
         let case = replay.moment.case;
+        let form = replay.form.clone();
+        let routed = form.as_deref().map(|form| &form.input);
+
         let mut readmitted = None;
         if self
             .admissions
-            .is_altered_by(&mistake.change, case.published)
+            .is_altered_by(&mistake.change, case.published, form.as_deref())
             .await?
         {
             readmitted = self.readmit(case, effect).await?;
@@ -228,7 +242,9 @@ impl<'s> Selector<'s> {
                 return Ok(());
             }
         }
-        let input = readmitted.as_ref().and_then(|form| form.altered.as_ref());
+        let input = readmitted
+            .as_ref()
+            .map_or(routed, |now| now.altered.as_ref());
 
         // The record shows what a version did that can no longer run.
         let has_bad_side = basis.has(&mistake.bad);
@@ -237,11 +253,11 @@ impl<'s> Selector<'s> {
         }
         let mut got = Arc::clone(&replay.outputs);
         if *basis != replay.routing {
-            got = self.run(case, basis, None).await?;
+            got = self.run(case, basis, routed).await?;
         }
         let mut bad = Arc::clone(&got);
         if !has_bad_side {
-            bad = self.run(case, &basis.with(&mistake.bad), None).await?;
+            bad = self.run(case, &basis.with(&mistake.bad), routed).await?;
         }
         let good = self.run(case, &basis.with(&mistake.good), input).await?;
         let present = self.run(case, &basis.with(&mistake.present), input).await?;
@@ -259,7 +275,7 @@ impl<'s> Selector<'s> {
             return Ok(());
         }
 
-        let between = self.results_between(case, basis, mistake, revision, &sides);
+        let between = self.results_between((case, routed), basis, mistake, revision, &sides);
         let results = between
             .await?
             .map(|between| [vec![Arc::clone(&got)], between].concat());
@@ -401,7 +417,7 @@ impl<'s> Selector<'s> {
     /// too many.
     async fn results_between(
         &mut self,
-        case: &Case<'_>,
+        (case, routed): (&Case<'_>, Option<&Input>),
         basis: &Routing,
         mistake: &Mistake,
         revision: Revision,
@@ -417,7 +433,7 @@ impl<'s> Selector<'s> {
         let mut results = Vec::new();
         for members in versions {
             if !basis.has(members) && *members != mistake.bad {
-                results.push(self.run(case, &basis.with(members), None).await?);
+                results.push(self.run(case, &basis.with(members), routed).await?);
             }
         }
         Ok(Some(results))
@@ -434,7 +450,7 @@ impl<'s> Selector<'s> {
         if let Some(change) = self.scope.change()
             && self
                 .admissions
-                .is_altered_by(change, case.published)
+                .is_altered_by(change, case.published, replay.form.as_deref())
                 .await?
         {
             readmitted = self.readmit(case, effect).await?;
@@ -443,7 +459,10 @@ impl<'s> Selector<'s> {
             }
         }
 
-        let input = readmitted.as_ref().and_then(|form| form.altered.as_ref());
+        let routed = replay.form.as_deref().map(|form| &form.input);
+        let input = readmitted
+            .as_ref()
+            .map_or(routed, |now| now.altered.as_ref());
         let routing = replay.routing.with(&self.scope.present);
         let sides = Sides {
             bad: replay.corrected_by_record(),
@@ -475,9 +494,9 @@ impl<'s> Selector<'s> {
         routing: &Routing,
         readmitted: Option<&Input>,
     ) -> Result<Arc<Outputs>, ServiceError> {
-        let is_readmitted = readmitted.is_some();
+        let content_hash = readmitted.map(|input| input.resolve(UNTOUCHED));
         let mut results = self.results.iter();
-        let known = results.find(|(of, form, _)| of == routing && *form == is_readmitted);
+        let known = results.find(|(of, form, _)| of == routing && *form == content_hash);
         if let Some((.., outputs)) = known {
             return Ok(Arc::clone(outputs));
         }
@@ -486,7 +505,7 @@ impl<'s> Selector<'s> {
         let outputs = self.run_at(case, routing, input, case.published.at).await?;
         let outputs = Arc::new(outputs);
         self.results
-            .push((routing.clone(), is_readmitted, Arc::clone(&outputs)));
+            .push((routing.clone(), content_hash, Arc::clone(&outputs)));
         Ok(outputs)
     }
 

@@ -168,3 +168,80 @@ fn a_redo_corrects_events_that_meet_the_schema_through_a_later_admission() {
     await_ready(&client, [4, 2, 0]);
     assert_eq!(fields(&client, "b", "amount"), json!([4, 5]));
 }
+
+#[test]
+fn a_redo_reaches_events_that_an_earlier_redo_has_readmitted() {
+    for (stored_by, choice) in [("", ""), ("del(.iban)", "--admission rerun")] {
+        let (broker, project) = Checkout::applied(&file(stored_by, 3));
+        let client = broker.client();
+        publish_kind(&client, "order", 6);
+
+        for card in ["masked", "hidden"] {
+            force(&project, &file(&format!(r#".card = "{card}""#), 3));
+
+            let results = redo(&project, choice);
+            assert_eq!(results["changed"], 6, "{results}");
+            assert_eq!(results["unknown"], json!([]));
+            await_ready(&client, [4, 2, 0]);
+        }
+        assert_eq!(fields(&client, "b", "card"), json!(["hidden", "hidden"]));
+    }
+}
+
+#[test]
+fn a_redo_moves_readmitted_events_after_a_fix_of_the_rule() {
+    let (broker, project) = Checkout::applied(&file("", 9));
+    let client = broker.client();
+    publish_kind(&client, "order", 6);
+    force(&project, &file("del(.card)", 9));
+    redo(&project, "");
+    force(&project, &file("del(.card)", 3));
+
+    let results = redo(&project, "");
+    assert_eq!(results["changed"], 2, "{results}");
+    assert_eq!(results["unknown"], json!([]));
+    await_ready(&client, [4, 2, 0]);
+    assert_eq!(fields(&client, "b", "card"), json!([null, null]));
+}
+
+#[test]
+fn the_redo_of_a_rolled_back_admission_repairs_what_a_redo_made_with_it() {
+    let (broker, project) = Checkout::applied(&file("", 3));
+    let client = broker.client();
+    publish_kind(&client, "order", 6);
+    force(&project, &file(".total = 0", 3));
+    redo(&project, "");
+    await_ready(&client, [6, 0, 0]);
+    project.run("rollback --accept guard_exceeded").ok();
+
+    redo(&project, "");
+    await_ready(&client, [4, 2, 0]);
+    assert_eq!(fields(&client, "b", "total"), json!([4, 5]));
+}
+
+#[test]
+fn the_repeat_of_a_rerun_leaves_nothing() {
+    let (broker, project) = Checkout::applied(&file("del(.iban)", 3));
+    publish_kind(&broker.client(), "order", 6);
+    force(&project, &file("del(.iban, .card)", 3));
+    assert_eq!(redo(&project, "--admission rerun")["changed"], 6);
+
+    for choice in ["", "--admission rerun"] {
+        let results = redo(&project, choice);
+        assert_eq!(results["changed"], 0, "{results}");
+        assert_eq!(results["unknown"], json!([]));
+    }
+}
+
+#[test]
+fn skipping_the_admission_does_not_undo_what_a_redo_has_redacted() {
+    let (broker, project) = Checkout::applied(&file("", 3));
+    let client = broker.client();
+    publish_kind(&client, "order", 6);
+    force(&project, &file("del(.card)", 3));
+    redo(&project, "");
+    force(&project, &file("del(.card) | .checked = true", 3));
+
+    assert_eq!(redo(&project, "--admission skip")["changed"], 0);
+    assert_eq!(fields(&client, "b", "card"), json!([null, null]));
+}

@@ -61,7 +61,7 @@ pub(super) struct Moment<'m> {
     pub(super) scope: &'m Scope,
     pub(super) case: &'m Case<'m>,
     /// The revision of the redo; `None` for the publish.
-    redo: Option<Revision>,
+    pub(super) redo: Option<Revision>,
 }
 
 impl<'m> Moment<'m> {

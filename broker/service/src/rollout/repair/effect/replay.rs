@@ -6,10 +6,11 @@ use std::sync::Arc;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::{QueueId, Timestamp};
 
-use super::moment::Moment;
+use super::moment::{Case, Moment};
 use super::{Altered, Effect, Selector, Sides};
 use crate::ServiceError;
-use crate::rollout::repair::outputs::Outputs;
+use crate::rollout::repair::admission::RedoneForm;
+use crate::rollout::repair::outputs::{Input, Outputs};
 use crate::rollout::repair::routings::{Routing, Slot};
 
 /// Longer than the time between a plugin's call and the acceptance of its event, in milliseconds.
@@ -22,6 +23,8 @@ type Place = (usize, Option<QueueId>);
 pub(super) struct Replay<'r> {
     pub(super) moment: Moment<'r>,
     pub(super) routing: Routing,
+    /// What the routing got, if that was not the stored event.
+    pub(super) form: Option<Arc<RedoneForm>>,
     pub(super) outputs: Arc<Outputs>,
     recorded: Arc<Outputs>,
     /// Whether no version of the routing is a guess.
@@ -40,12 +43,17 @@ impl Selector<'_> {
         moment: Moment<'r>,
         recorded: &Arc<Outputs>,
     ) -> Result<Replay<'r>, ServiceError> {
-        let mut replay = self.replay_with(moment, recorded, false).await?;
+        let mut replay = self.replay_with(moment, recorded, None, false).await?;
         if !replay.unexplained.is_empty() {
-            let unusual = self.replay_with(moment, recorded, true).await?;
-            if unusual.unexplained.len() < replay.unexplained.len() {
-                replay = unusual;
-            }
+            replay = replay.or_better(self.replay_with(moment, recorded, None, true).await?);
+        }
+
+        // A redo may have run the admission again. Only the recorded messages show whether it did.
+        if !replay.unexplained.is_empty()
+            && let Some(form) = self.form_at(moment).await?
+        {
+            let form = Some(Arc::new(form));
+            replay = replay.or_better(self.replay_with(moment, recorded, form, false).await?);
         }
 
         // Without a provenance, a result is from the moment whose routing gives it.
@@ -55,10 +63,40 @@ impl Selector<'_> {
         Ok(replay)
     }
 
+    /// Returns the event under the admission in force, if the record already has all that the
+    /// routing makes of that form.
+    pub(super) async fn recorded_readmission(
+        &mut self,
+        case: &Case<'_>,
+        recorded: &Outputs,
+    ) -> Result<Option<Input>, ServiceError> {
+        let latest = case.moments(self.scope).last();
+        let latest = latest.expect("each event has the moment of its publish");
+        let form = self.form_at(latest).await?;
+        let Some(form) = form.filter(|form| self.admissions.is_current(form)) else {
+            return Ok(None);
+        };
+
+        let routing = latest.routing(false).0.with(&self.scope.present);
+        let outputs = self.run(case, &routing, Some(&form.input)).await?;
+        Ok(outputs.is_same(recorded).then_some(form.input))
+    }
+
+    async fn form_at(&mut self, moment: Moment<'_>) -> Result<Option<RedoneForm>, ServiceError> {
+        let Some(revision) = moment.redo else {
+            return Ok(None);
+        };
+        let case = moment.case;
+        self.admissions
+            .form_in_redo(revision, case.published, case.stored)
+            .await
+    }
+
     async fn replay_with<'r>(
         &mut self,
         moment: Moment<'r>,
         recorded: &Arc<Outputs>,
+        form: Option<Arc<RedoneForm>>,
         is_unusual: bool,
     ) -> Result<Replay<'r>, ServiceError> {
         let case = moment.case;
@@ -82,13 +120,15 @@ impl Selector<'_> {
             }
         }
 
-        let mut outputs = self.run(case, &routing, None).await?;
+        let input = form.as_deref().map(|form| &form.input);
+        let mut outputs = self.run(case, &routing, input).await?;
         for member in failed {
             Arc::make_mut(&mut outputs).park(member);
         }
         let mut replay = Replay {
             moment,
             routing,
+            form: form.clone(),
             outputs,
             recorded: Arc::clone(recorded),
             is_certain,
@@ -101,7 +141,7 @@ impl Selector<'_> {
         // A rule that writes the time has not seen quite the time that its event has.
         if !replay.unexplained.is_empty() {
             let earlier = Timestamp(case.published.at.0.saturating_sub(CLOCK_PROBE_MS));
-            let probe = self.run_at(case, &replay.routing, case.stored, earlier);
+            let probe = self.run_at(case, &replay.routing, input.unwrap_or(case.stored), earlier);
             replay.excuse_clock(&probe.await?);
         }
         Ok(replay)
@@ -109,6 +149,15 @@ impl Selector<'_> {
 }
 
 impl Replay<'_> {
+    /// Keeps this replay, unless `other` explains more of the record.
+    fn or_better(self, other: Self) -> Self {
+        if other.unexplained.len() < self.unexplained.len() {
+            other
+        } else {
+            self
+        }
+    }
+
     fn find_unexplained(&mut self) {
         for subscription in self.recorded.differing(&self.outputs) {
             let recorded = self.recorded.of(subscription);
