@@ -112,6 +112,8 @@ fn a_version_that_fails_on_recent_events_stops_the_apply() {
         &stopped,
         &["10 would fail", "guard_exceeded", "nothing was changed"],
     );
+    // The port can have the same digits.
+    let stopped = stopped.replace(broker.url(), "");
     assert!(!stopped.contains("4111"), "{stopped}");
     assert_eq!(writes(&client), before);
     project.edit(&(failing + "rollout: switch"));

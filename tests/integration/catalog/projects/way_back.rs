@@ -312,5 +312,5 @@ fn a_redo_counts_the_events_that_a_cut_backlog_has_exposed() {
     assert_contains(&results["ways_on"].to_string(), "--from");
     other.run("redo 4 --admission rerun --from 1").ok();
     let messages = client.read("/v1/queues/cases/messages").to_string();
-    assert!(!messages.contains("4111"), "{messages}");
+    assert!(!messages.contains("card"), "{messages}");
 }
