@@ -395,10 +395,12 @@ impl ReplicatedLog for MemoryLedger {
             let until = Instant::now() + wait;
             loop {
                 let arrived = self.arrived.notified();
-                let is_ready = self.groups()[group.0 as usize]
-                    .machine
-                    .receivable(queue)
-                    .is_some_and(|it| it.count() > 0);
+                let receivable = self.groups()[group.0 as usize].machine.receivable(queue);
+                let Some(receivable) = receivable else {
+                    return Ok(Err(Refusal::QueueNotFound(queue.into())));
+                };
+
+                let is_ready = receivable.count() > 0;
                 if is_ready || tokio::time::timeout_at(until, arrived).await.is_err() {
                     return Ok(Ok(is_ready));
                 }

@@ -149,6 +149,27 @@ async fn requests_wait_for_a_queue_that_moves_and_give_up_after_a_while() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_queue_is_not_reported_as_missing_while_a_partition_moves() {
+    let node = Node::on(GatewayConfig::default(), 3);
+    node.create("/v1/queues/work", &json!({"partitions": 2}))
+        .await;
+    let catalog = node.ledger.catalog();
+    let mut partitions = catalog.queues["work"].partitions();
+    let elsewhere = partitions.nth(1).unwrap().group.0 % 3 + 1;
+
+    node.ledger.hold_moves(true);
+    let body = json!({"queue": "work", "partition": 1, "group": elsewhere});
+    node.post("/v1/cluster/move", &body).await.expect(202);
+    node.ledger.leave_moves();
+
+    let body = json!({"wait_seconds": 1});
+    let received = node.post("/v1/queues/work/receive", &body).await;
+    received.fails(503, "queue_moving");
+    let peeked = node.get("/v1/queues/work/messages").await;
+    peeked.fails(503, "queue_moving");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_key_is_accepted_once_before_during_and_after_a_move() {
     let node = with_groups().await;
     let key = |key| [("idempotency-key", key)];

@@ -127,7 +127,11 @@ impl Context {
                     moving(name)
                 }
                 // Treated as a move. If the queue was deleted, the fresh catalog will say so.
-                Err(Refusal::QueueNotFound(which)) if which == WhichQueue::Id(id) => moving(name),
+                Err(Refusal::QueueNotFound(WhichQueue::Id(missing)))
+                    if self.is_part_of(missing, id) =>
+                {
+                    moving(name)
+                }
                 Err(refusal) => refusal,
             };
 
@@ -152,6 +156,15 @@ impl Context {
             wait(attempt).await;
             catalog = self.fresh().await?;
         }
+    }
+
+    /// Returns whether `part` is the queue itself or one of its partitions, which move separately.
+    fn is_part_of(&self, part: QueueId, queue: QueueId) -> bool {
+        let catalog = self.full_catalog();
+        part == queue
+            || catalog
+                .whole_queue(part)
+                .is_some_and(|whole| whole.id == queue)
     }
 }
 
