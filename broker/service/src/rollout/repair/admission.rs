@@ -59,6 +59,11 @@ impl<'a> Admissions<'a> {
         self.route.topic.settings.config.stages()
     }
 
+    /// Returns whether the caller wants events routed as they are stored.
+    pub(super) fn is_skipped(&self) -> bool {
+        self.scope.request.admission == Some(AdmissionChoice::Skip)
+    }
+
     /// Returns whether the redo is that of an edit of this admission.
     pub(super) fn is_edited(&self) -> bool {
         self.history
@@ -109,7 +114,7 @@ impl<'a> Admissions<'a> {
         let is_current = storing
             .as_ref()
             .is_some_and(|stages| stages[..] == *self.in_force());
-        if is_current || choice == Some(AdmissionChoice::Skip) {
+        if is_current || self.is_skipped() {
             return Ok(Readmitted::default());
         }
 
@@ -141,11 +146,6 @@ impl<'a> Admissions<'a> {
         published: Published<'_>,
         stored: &Input,
     ) -> Result<Option<RedoneForm>, ServiceError> {
-        // `skip` sends stored events, which must not replace messages that a redo has redacted.
-        if self.scope.request.admission == Some(AdmissionChoice::Skip) {
-            return Ok(None);
-        }
-
         let at_redo = Acceptance {
             revision,
             is_tried: false,

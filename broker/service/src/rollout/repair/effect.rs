@@ -165,15 +165,11 @@ impl<'s> Selector<'s> {
                 continue;
             }
 
-            let mut replay = self.replay(moment, &recorded).await?;
-            let mut undone = replay.routing.clone();
-            for (mistake, revision) in mistakes {
-                self.add_mistake(&mut replay, &undone, (mistake, revision), &mut effect)
-                    .await?;
-                undone = undone.with(&mistake.good);
-            }
-            if self.scope.renews_all() {
-                self.add_renewal(&replay, &mut effect).await?;
+            let replay = self.replay(moment, &recorded).await?;
+            if replay.form.is_some() && self.admissions.is_skipped() {
+                self.count_readmitted(replay, &mut effect).await?;
+            } else {
+                self.add_moment(replay, &mut effect).await?;
             }
         }
 
@@ -192,6 +188,45 @@ impl<'s> Selector<'s> {
             effect.left.insert(Left::Unrestored);
         }
         Ok(effect)
+    }
+
+    /// Adds the subscriptions that went wrong at one moment.
+    async fn add_moment(
+        &mut self,
+        mut replay: Replay<'_>,
+        effect: &mut Effect,
+    ) -> Result<(), ServiceError> {
+        let mut undone = replay.routing.clone();
+        for (mistake, revision) in replay.moment.mistakes() {
+            self.add_mistake(&mut replay, &undone, (mistake, revision), effect)
+                .await?;
+            undone = undone.with(&mistake.good);
+        }
+
+        if self.scope.renews_all() {
+            self.add_renewal(&replay, effect).await?;
+        }
+        Ok(())
+    }
+
+    /// Counts the wrong messages of a redo that ran the admission, and leaves them. Replacing them
+    /// with the stored event would bring back the fields that it removed.
+    async fn count_readmitted(
+        &mut self,
+        replay: Replay<'_>,
+        effect: &mut Effect,
+    ) -> Result<(), ServiceError> {
+        let mut found = Effect {
+            readmitted: effect.readmitted.clone(),
+            ..Effect::default()
+        };
+        self.add_moment(replay, &mut found).await?;
+
+        if !found.altered.is_empty() {
+            effect.leave(UnknownReason::OtherAdmission);
+        }
+        effect.left.extend(found.left);
+        Ok(())
     }
 
     /// Runs the admission in force, once. Returns `None`, and leaves the event, unless that gives a

@@ -242,6 +242,14 @@ fn skipping_the_admission_does_not_undo_what_a_redo_has_redacted() {
     redo(&project, "");
     force(&project, &file("del(.card) | .checked = true", 3));
 
-    assert_eq!(redo(&project, "--admission skip")["changed"], 0);
-    assert_eq!(fields(&client, "b", "card"), json!([null, null]));
+    for range in ["", "--from 1"] {
+        let results = redo(&project, format!("--admission skip {range}").trim());
+        assert_eq!(results["changed"], 0, "{results}");
+        assert_unknown(&results, "other_admission", 6);
+        assert_eq!(fields(&client, "b", "card"), json!([null, null]));
+    }
+
+    follow(&project, &redo(&project, "--admission skip"), "redo");
+    await_ready(&client, [4, 2, 0]);
+    assert_eq!(fields(&client, "b", "checked"), json!([true, true]));
 }

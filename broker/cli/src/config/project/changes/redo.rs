@@ -22,7 +22,7 @@ use crate::failure;
 use crate::input::values::{Admission, Start};
 use crate::output::{self, Output};
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Repairs one mistake: the change if it was rolled back, or what it replaced if it is in force. It
 takes the events that the mistake routed, and only the deliveries that it altered. These become what

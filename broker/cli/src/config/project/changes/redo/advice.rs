@@ -93,6 +93,11 @@ pub(super) fn ways_on(
 ) -> Vec<WayOn> {
     let has = |reason| results.unknown.has(reason);
     let mut ways = Vec::from_iter(redo_of_neighbours(client, subject, args, neighbours));
+    let has_skipped = matches!(args.admission, Some(Admission::Skip));
+    if has("other_admission") && has_skipped {
+        ways.push(redo_without_skip(client, subject, args));
+    }
+
     let mut add = |is_needed: bool, effect, options: &[&str]| {
         if is_needed {
             let commands = commands(client, subject, args, options);
@@ -136,13 +141,13 @@ pub(super) fn ways_on(
     );
 
     add(
-        has("other_admission"),
+        has("other_admission") && !has_skipped,
         "to run the admission in force on the stored events, which suits one that normalizes or \
          removes fields, but makes pseudonyms of pseudonyms",
         &["--admission", "rerun"],
     );
     add(
-        has("other_admission"),
+        has("other_admission") && !has_skipped,
         "to route them as they are stored, which keeps their pseudonyms, but delivers fields that \
          only the admission in force removes (it needs `peek` on their topics)",
         &["--admission", "skip"],
@@ -164,6 +169,19 @@ pub(super) fn ways_on(
         &[],
     );
     ways
+}
+
+/// Suggests the redo for events that `skip` leaves, because an earlier redo has readmitted them.
+fn redo_without_skip(client: &Client, subject: &Subject, args: &RedoArgs) -> WayOn {
+    let args = RedoArgs {
+        admission: None,
+        ..args.clone()
+    };
+    WayOn {
+        effect: "an earlier redo ran the admission on some events, which `skip` would undo; to \
+                 correct those",
+        commands: commands(client, subject, &args, &[]),
+    }
 }
 
 /// Suggests the redo from the other end of a mistake. Only the user knows which change that is.
