@@ -34,6 +34,7 @@ mod policies;
 mod quotas;
 mod rig;
 mod router;
+mod schedules;
 mod schemas;
 mod sessions;
 mod signatures;

@@ -70,6 +70,7 @@ pub(super) struct MemoryLedger {
     stale: Mutex<usize>,
     /// Whether every wait for deliveries between groups times out.
     pub(super) relays_late: Mutex<bool>,
+    pub(super) is_clock_in_doubt: Mutex<bool>,
     /// Whether the handover of moving queues is suspended.
     holds: Mutex<bool>,
     /// The old catalog that this node still has, until it asks for a fresh one or learns that its
@@ -96,6 +97,7 @@ impl MemoryLedger {
             outage: Mutex::new(None),
             stale: Mutex::new(0),
             relays_late: Mutex::new(false),
+            is_clock_in_doubt: Mutex::new(false),
             holds: Mutex::new(false),
             behind: Mutex::new(None),
             backtests: Arc::default(),
@@ -482,6 +484,7 @@ impl ReplicatedLog for MemoryLedger {
             node: 1,
             reasons: outage.iter().map(ToString::to_string).collect(),
             storage_full: false,
+            is_clock_in_doubt: *self.is_clock_in_doubt.lock().unwrap(),
             health: Default::default(),
             groups: ids.map(group).collect(),
             ..ClusterStatus::default()

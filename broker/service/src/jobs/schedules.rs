@@ -29,6 +29,9 @@ use resume::key;
 /// The longest sleep, since the system clock may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
+/// How often a clock that is in doubt is checked again.
+const DOUBT_INTERVAL: Duration = Duration::from_millis(250);
+
 /// A failing event is retried until the next one is due, but for no less than this and no longer
 /// than [`RETRY_MS_MAX`].
 const RETRY_MS_MIN: u64 = 60_000;
@@ -43,6 +46,18 @@ impl Jobs<'_> {
         let jobs = self.owned();
         let run = move |schedule, task| publish_all(jobs.clone(), schedule, task);
         supervisor.spawn_each("schedules", Stop::Cancel, wanted, run);
+    }
+
+    /// Returns the time of day, and waits while this node's clock is in doubt. The supervisor stops
+    /// the schedules then, but too late for a task that has just read a clock that is days ahead.
+    async fn trusted_time(self) -> Timestamp {
+        loop {
+            let now = self.context.clock().now();
+            if !self.context.log().status().is_clock_in_doubt {
+                return now;
+            }
+            tokio::time::sleep(DOUBT_INTERVAL).await;
+        }
     }
 
     /// Publishes the event that is due at `at`.
@@ -133,10 +148,10 @@ async fn publish_all(jobs: OwnedPart<JobsState>, (schedule, written_at): Wanted,
         return tracing::error!(schedule = %schedule.name, "cannot read schedule");
     };
 
-    let began = jobs.context.clock().now();
+    let began = jobs.trusted_time().await;
     let mut done = written_at;
     loop {
-        let now = jobs.context.clock().now();
+        let now = jobs.trusted_time().await;
         // A clock that was ahead has been corrected, so the times up to `done` are yet to come.
         if done.since(now) > AGREEMENT_MS && jobs.context.log().status().is_clock_steady {
             done = now;
@@ -184,7 +199,7 @@ async fn publish_one(
     };
 
     // Count from now, since a missed event may be hours late already.
-    let now = jobs.context.clock().now();
+    let now = jobs.trusted_time().await;
     let until = now.plus_ms(until_next.clamp(RETRY_MS_MIN, RETRY_MS_MAX));
     // If missed events are to be made up for, outlast an outage of the cluster too.
     let until_in_outage = match schedule.settings.config.missed {
@@ -213,7 +228,7 @@ async fn publish_one(
         } else {
             until
         };
-        if jobs.context.clock().now() >= deadline {
+        if jobs.trusted_time().await >= deadline {
             let schedule = &schedule.name;
             let code = error.code();
             tracing::warn!(%schedule, %at, code, %error, "gave up on a scheduled event");
