@@ -10,7 +10,7 @@ use crate::scene::{Audited, SimulationState};
 
 /// Whether all messages are consumed, and all replicas of each group have converged.
 pub(crate) fn is_settled(scene: &SimulationState) -> bool {
-    if scene.left.get() != Some(0)
+    if !scene.is_drained()
         || scene.change.borrow().is_some()
         || scene.changed.borrow().is_open
         || scene.people.borrow().is_open

@@ -229,7 +229,7 @@ fn step(
                 let audits = scene.audits.borrow().clone();
                 scene.report_wrong(format!(
                     "not settled in time: {:?} left, awaited: {}, moving: {:?}, {audits:?}, {:?}",
-                    scene.left.get(),
+                    scene.left.borrow(),
                     scene.awaited(),
                     scene.moving.borrow(),
                     scene.growth.borrow().plan,

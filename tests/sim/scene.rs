@@ -181,8 +181,8 @@ pub(crate) struct SimulationState {
     pub(crate) audits: RefCell<BTreeMap<(u64, GroupId), Audited>>,
     /// The first node that audited a group at a log index, and its digest.
     pub(crate) digests: RefCell<BTreeMap<(GroupId, u64), (u64, Digest)>>,
-    /// The remaining work at the last count: queue entries, parked events and more. 0 is drained.
-    pub(crate) left: Cell<Option<u64>>,
+    /// The remaining work at the last count: queue entries, parked events and more.
+    pub(crate) left: RefCell<Option<Vec<String>>>,
     /// The violations found so far.
     pub(crate) wrong: RefCell<Vec<String>>,
     /// The human-readable log of the run.
@@ -243,7 +243,7 @@ impl SimulationState {
             skips_relay: Cell::new(false),
             audits: RefCell::default(),
             digests: RefCell::default(),
-            left: Cell::new(None),
+            left: RefCell::default(),
             wrong: RefCell::default(),
             story: RefCell::default(),
             now_ms: Cell::new(0),

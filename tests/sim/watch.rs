@@ -15,7 +15,7 @@ use crate::client::{CLIENT, Client, below, name, pause};
 use crate::moves::list;
 use crate::planted_faults::Plant;
 use crate::resources::{JOBS, OTHERS, QUEUES};
-use crate::scene::{Audited, Phase};
+use crate::scene::{Audited, Phase, SimulationState};
 
 /// The longest time between two audits of a node.
 const AUDIT_MS: u64 = 5_000;
@@ -33,7 +33,7 @@ impl Client {
             self.change_members().await;
             self.count().await;
             // An audit reads all rows, so it runs only occasionally, and at the end.
-            if Instant::now() >= audit_at || self.scene.left.get() == Some(0) {
+            if Instant::now() >= audit_at || self.scene.is_drained() {
                 audit_at = Instant::now() + Duration::from_millis(below(AUDIT_MS));
                 self.audit().await;
                 self.search_log();
@@ -126,14 +126,12 @@ impl Client {
         if self.phase() == Phase::Drain
             && let Some(left) = self.left().await
         {
-            self.scene.left.set(Some(left));
+            self.scene.left.replace(Some(left));
         }
     }
 
-    /// The remaining work: queue entries, schedules, the lag of asynchronous subscriptions and
-    /// unhealthy nodes, plus 1 each for a needed redo and for parked events. Returns `None` if a
-    /// read fails or a resource is moving.
-    async fn left(&self) -> Option<u64> {
+    /// Describes the remaining work. Returns `None` if a read fails or a resource is moving.
+    async fn left(&self) -> Option<Vec<String>> {
         self.cluster.fresh().await.ok()?;
         let catalog = self.catalog()?;
         let moving = catalog.queues.values().flat_map(|it| it.partitions());
@@ -152,7 +150,14 @@ impl Client {
             return None;
         }
 
-        let mut left = catalog.schedules.len() as u64;
+        let mut left = Vec::new();
+        let mut note = |count: u64, what: &str| {
+            if count > 0 {
+                left.push(format!("{count} {what}"));
+            }
+        };
+
+        note(catalog.schedules.len() as u64, "schedules");
         for queue in QUEUES
             .into_iter()
             .chain(OTHERS)
@@ -163,24 +168,25 @@ impl Client {
             let question = Query::Counters(queue.id);
             match self.cluster.query(queue.group, question).await {
                 Ok(QueryResponse::Counters(counters)) => {
-                    left += counters.ready + counters.leased + counters.delayed;
+                    let entries = counters.ready + counters.leased + counters.delayed;
+                    note(entries, &format!("in queue {}", queue.name));
                 }
                 _ => return None,
             }
         }
 
         for asynchronous in ASYNCHRONOUS {
-            left += self.behind(asynchronous).await?;
+            note(self.behind(asynchronous).await?, "behind a cursor");
         }
-        left += self.uncorrected().await?;
-        left += self.unscrubbed();
+        note(self.uncorrected().await?, "to redo");
+        let scrubs = &self.cluster.catalog().scrubs;
+        note(self.unscrubbed(), &format!("to scrub: {scrubs:?}"));
 
         // Damage must be repaired, and no crash may be mistaken for an older copy of a disk.
         let health = self.cluster.status().health;
-        left += health
-            .nodes()
-            .filter_map(|node| health.sickness(node))
-            .count() as u64;
+        for sickness in health.nodes().filter_map(|node| health.sickness(node)) {
+            note(1, &format!("unhealthy node: {sickness:?}"));
+        }
 
         let (group, subscription) = list(&catalog);
         let (after, limit) = (None, 1);
@@ -190,9 +196,17 @@ impl Client {
             limit,
         };
         match self.cluster.query(group, question).await {
-            Ok(QueryResponse::Parked(parked)) => Some(left + parked.len() as u64),
-            _ => None,
+            Ok(QueryResponse::Parked(parked)) => note(parked.len() as u64, "or more parked"),
+            _ => return None,
         }
+        Some(left)
+    }
+}
+
+impl SimulationState {
+    /// Returns whether the last count has found no remaining work.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.left.borrow().as_ref().is_some_and(Vec::is_empty)
     }
 }
 
