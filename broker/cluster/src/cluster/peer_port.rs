@@ -35,7 +35,7 @@ use crate::placement::controller::Controller;
 use crate::placement::join;
 use crate::platform;
 use crate::raft::codec;
-use crate::raft::incoming_snapshot::{self, IncomingSnapshot};
+use crate::raft::incoming_snapshot::{self, IncomingSnapshot, SILENCE_MAX, discard_when_abandoned};
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{Body, Entry, TypeConfig, Vote};
 
@@ -340,11 +340,7 @@ impl PeerHandler {
         let node = Arc::clone(&self.port.node);
         requests.spawn(id, async move {
             if verb == Verb::SnapshotBegin {
-                if let Err(fault) = node.check_replaceable(group.id()) {
-                    return failed(&fault);
-                }
-                group.progress.note_snapshot();
-                return done(group.receiving().begin(&arriving, head.vote.term()).await);
+                return done(begin_snapshot(&node, arriving, &group, head).await);
             }
             match install(&node, &arriving, &group, head).await {
                 Ok(installed) => replied(&installed),
@@ -386,6 +382,25 @@ impl PeerHandler {
         let _ = self.streams[&group].appends.send((id, request)).await;
         Ok(())
     }
+}
+
+async fn begin_snapshot(
+    node: &Node,
+    arriving: IncomingSnapshot,
+    group: &Arc<Group>,
+    head: SnapshotHead,
+) -> Result<(), Fault> {
+    node.check_replaceable(group.id())?;
+    group.progress.note_snapshot();
+    group.receiving().begin(&arriving, head.vote.term()).await?;
+
+    let group = Arc::downgrade(group);
+    let applied = move || {
+        let group = group.upgrade();
+        group.map_or(0, |group| group.view().applied.load(Ordering::Acquire))
+    };
+    tokio::spawn(discard_when_abandoned(arriving, applied, SILENCE_MAX));
+    Ok(())
 }
 
 /// Installs the received snapshot.

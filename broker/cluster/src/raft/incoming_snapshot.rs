@@ -2,20 +2,33 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::{Fault, GroupId};
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::platform;
 use crate::raft::apply::ApplyLane;
 use crate::raft::snapshot::{Incoming, Snapshot};
 
-/// The snapshot that is arriving over one connection, if any, and its group. Its steps run one at a
-/// time, in order. It is dropped with the connection.
+/// The snapshot that is arriving over one connection, if any. Its steps run one at a time, in
+/// order. It is dropped with the connection.
 pub(crate) type IncomingSnapshot = Arc<Slot>;
 
-type Slot = Mutex<Option<(GroupId, Incoming)>>;
+type Slot = Mutex<Option<Transfer>>;
+
+/// A sender that is silent for this long has probably given up.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(20);
+
+/// A snapshot that has begun to arrive.
+pub(crate) struct Transfer {
+    group: GroupId,
+    incoming: Incoming,
+    began_at: Instant,
+    active_at: Instant,
+}
 
 /// Receives the snapshots of one group.
 pub(crate) struct SnapshotReceiver {
@@ -41,7 +54,9 @@ impl SnapshotReceiver {
         let mut last = self.last.lock().await;
         self.is_closed.store(true, Ordering::Relaxed);
         if let Some(slot) = last.take().and_then(|(_, slot)| slot.upgrade()) {
-            slot.lock().await.take_if(|(of, _)| *of == self.group);
+            slot.lock()
+                .await
+                .take_if(|transfer| transfer.group == self.group);
         }
     }
 
@@ -61,7 +76,10 @@ impl SnapshotReceiver {
             && let Some(other) = other.upgrade()
             && !Arc::ptr_eq(&other, arriving)
         {
-            let forgotten = other.lock().await.take_if(|(of, _)| *of == self.group);
+            let forgotten = other
+                .lock()
+                .await
+                .take_if(|transfer| transfer.group == self.group);
             if forgotten.is_some() {
                 tracing::info!(
                     group = %self.group, former, term,
@@ -73,7 +91,13 @@ impl SnapshotReceiver {
         drop(slot.take());
         let applier = self.applier.clone();
         let incoming = blocking(move || Incoming::begin(&applier)).await?;
-        *slot = Some((self.group, incoming));
+        let now = Instant::now();
+        *slot = Some(Transfer {
+            group: self.group,
+            incoming,
+            began_at: now,
+            active_at: now,
+        });
         *last = Some((term, Arc::downgrade(arriving)));
         Ok(())
     }
@@ -85,10 +109,41 @@ impl SnapshotReceiver {
 /// A [`Fault`] as [`Incoming::push`]; the snapshot is discarded.
 pub(crate) async fn push(arriving: &IncomingSnapshot, chunk: Bytes) -> Result<(), Fault> {
     let mut arriving = arriving.lock().await;
-    let (group, mut incoming) = arriving.take().ok_or_else(none_begun)?;
-    let taken = blocking(move || incoming.push(&chunk).map(|()| incoming)).await;
-    *arriving = Some((group, taken?));
+    let mut transfer = arriving.take().ok_or_else(none_begun)?;
+    let mut transfer = blocking(move || transfer.incoming.push(&chunk).map(|()| transfer)).await?;
+
+    transfer.active_at = Instant::now();
+    *arriving = Some(transfer);
     Ok(())
+}
+
+/// Discards the present transfer once its sender is silent and the replica has advanced without it.
+/// No further snapshot would replace it then, so it would keep its disk space and block scrubs.
+pub(crate) async fn discard_when_abandoned(
+    arriving: IncomingSnapshot,
+    applied: impl Fn() -> u64,
+    silence_max: Duration,
+) {
+    let first_applied = applied();
+    let began_at = arriving.lock().await.as_ref().map(|it| it.began_at);
+    // The transfer must still end with its connection.
+    let slot = Arc::downgrade(&arriving);
+    drop(arriving);
+
+    loop {
+        tokio::time::sleep(silence_max / 4).await;
+        let Some(slot) = slot.upgrade() else { return };
+        let mut slot = slot.lock().await;
+        let Some(transfer) = slot.as_ref().filter(|it| Some(it.began_at) == began_at) else {
+            return;
+        };
+
+        if transfer.active_at.elapsed() >= silence_max && applied() > first_applied {
+            tracing::info!(group = %transfer.group, "discarded an abandoned snapshot");
+            *slot = None;
+            return;
+        }
+    }
 }
 
 /// Ends the transfer. Returns the snapshot, durable but not installed.
@@ -96,8 +151,8 @@ pub(crate) async fn push(arriving: &IncomingSnapshot, chunk: Bytes) -> Result<()
 /// # Errors
 /// A [`Fault`] when it is incomplete.
 pub(crate) async fn finish(arriving: &IncomingSnapshot) -> Result<Snapshot, Fault> {
-    let (_, incoming) = arriving.lock().await.take().ok_or_else(none_begun)?;
-    blocking(move || incoming.finish()).await
+    let transfer = arriving.lock().await.take().ok_or_else(none_begun)?;
+    blocking(move || transfer.incoming.finish()).await
 }
 
 fn none_begun() -> Fault {

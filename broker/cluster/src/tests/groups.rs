@@ -2,7 +2,9 @@
 //! fails in between.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -17,13 +19,14 @@ use millrace_model::{
 };
 
 use openraft::async_runtime::WatchReceiver as _;
+use tokio::time::timeout;
 
 use super::client::{assert_refused, change_members, retry};
 use super::life::{configure, receive_command};
 use super::rig::{TIMEOUT, TestCluster, free_address, pause, scrape, undisturbed};
 use crate::group::Group;
 use crate::peer::snapshot;
-use crate::raft::incoming_snapshot::IncomingSnapshot;
+use crate::raft::incoming_snapshot::{IncomingSnapshot, discard_when_abandoned};
 use crate::raft::snapshot::Builder;
 use crate::{Cluster, group::members, placement::leader_balance};
 
@@ -395,5 +398,31 @@ async fn a_snapshot_that_its_leader_never_ends_does_not_keep_the_next_one_out() 
     assert!(next.lock().await.is_none(), "one of them at most");
     begin(&first, 4).await.unwrap();
     drop((first, next));
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_abandoned_snapshot_is_discarded_once_the_replica_advances_without_it() {
+    let rig = TestCluster::with_groups(1, 1).await;
+    let group = &rig.running[&1].node.data()[0];
+    let arriving = IncomingSnapshot::default();
+    group.receiving().begin(&arriving, 3).await.unwrap();
+
+    let applied = AtomicU64::new(7);
+    let silence_max = Duration::from_millis(40);
+    let read_applied = || applied.load(Ordering::Relaxed);
+    let mut watch = pin!(discard_when_abandoned(
+        Arc::clone(&arriving),
+        read_applied,
+        silence_max
+    ));
+
+    // The sender may only be slow, and the replica still needs the snapshot.
+    timeout(5 * silence_max, &mut watch).await.unwrap_err();
+    assert!(arriving.lock().await.is_some());
+
+    applied.store(8, Ordering::Relaxed);
+    timeout(TIMEOUT, watch).await.unwrap();
+    assert!(arriving.lock().await.is_none());
     rig.stop().await;
 }
