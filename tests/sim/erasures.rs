@@ -3,6 +3,9 @@
 //!
 //! An event that was acknowledged before a finished erasure began must never be seen again. The
 //! events of all other people must stay in the topic and reach both queues.
+//!
+//! On a full disk, the topic drops its oldest events. Their edited copies can then be neither made
+//! nor traced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,10 +48,14 @@ pub(crate) struct People {
     published: u64,
     /// The ids of each person's acknowledged events.
     acknowledged: BTreeMap<u64, BTreeSet<String>>,
+    /// The sequence of each of these events in the topic.
+    sequences: BTreeMap<String, u64>,
     /// The people whose erasure has begun and not finished.
     unfinished: BTreeSet<u64>,
     /// The ids of the events that finished erasures cover.
     pub(crate) erased: BTreeSet<String>,
+    /// Those that the topic retained until the end of such an erasure.
+    traced: BTreeSet<String>,
 }
 
 /// Plans a whole copy at the publish, and an edited one for the cursor.
@@ -169,8 +176,10 @@ impl Client {
         let publish = messaging.publish(&topic, vec![Ok(event)], options, false, &mut permit);
         let published = publish.await?;
 
-        if published.events().all(|(_, event)| event.result.is_ok()) {
+        let (_, event) = published.events().next().unwrap();
+        if let Ok(accepted) = &event.result {
             let mut people = self.scene.people.borrow_mut();
+            people.sequences.insert(id.clone(), accepted.sequence);
             people.acknowledged.entry(person).or_default().insert(id);
         }
         Ok(())
@@ -199,7 +208,13 @@ impl Client {
             }
         }
 
+        let dropped = self.dropped_ids().await?;
         self.scene.log(format!("{PEOPLE}: erased {covered:?}"));
+        self.scene
+            .people
+            .borrow_mut()
+            .traced
+            .extend(&covered - &dropped);
         self.scene.people.borrow_mut().erased.extend(covered);
         self.scene.people.borrow_mut().unfinished.remove(&person);
         self.search_people().await.map(drop)
@@ -208,6 +223,7 @@ impl Client {
     /// Returns the ids in the topic and in each queue, and reports the erased ones among them.
     async fn search_people(&self) -> Result<Vec<(&'static str, BTreeSet<String>)>, ServiceError> {
         let erased = self.scene.people.borrow().erased.clone();
+        let traced = self.scene.people.borrow().traced.clone();
         self.cluster.fresh().await?;
         let catalog = self.cluster.catalog();
 
@@ -218,12 +234,30 @@ impl Client {
         }
 
         for (place, ids) in &places {
-            for id in ids.intersection(&erased) {
+            let forbidden = if *place == EDITED { &traced } else { &erased };
+            for id in ids.intersection(forbidden) {
                 let wrong = format!("an erased event is back: {id} in {place}");
                 self.scene.report_wrong(wrong);
             }
         }
         Ok(places)
+    }
+
+    /// Returns the acknowledged events that the topic has dropped, which only a full disk excuses.
+    /// Erased events directly after them count too, since the topic does not list those.
+    async fn dropped_ids(&self) -> Result<BTreeSet<String>, ServiceError> {
+        if !self.scene.has_run_out.get() {
+            return Ok(BTreeSet::new());
+        }
+
+        let messaging = self.service.messaging();
+        let oldest = messaging.topic_events(CLIENT, PEOPLE, EventSelection::From(1), 1);
+        let oldest = oldest.await?.items.pop();
+        let first = oldest.map_or(u64::MAX, |(event, _)| event.sequence);
+
+        let mut dropped = self.scene.people.borrow().sequences.clone();
+        dropped.retain(|_, sequence| *sequence < first);
+        Ok(dropped.into_keys().collect())
     }
 
     async fn retained_ids(&self) -> Result<BTreeSet<String>, ServiceError> {
@@ -251,13 +285,17 @@ impl Client {
             return Ok(());
         }
         let places = self.search_people().await?;
+        let dropped = self.dropped_ids().await?;
 
         let mut people = self.scene.people.borrow_mut();
         let bystanders = people.acknowledged.iter();
         let bystanders = bystanders.filter(|(person, _)| person.is_multiple_of(2));
         let mut missing = Vec::new();
         for id in bystanders.flat_map(|(_, ids)| ids) {
-            let lacking = places.iter().filter(|(_, ids)| !ids.contains(id));
+            let is_due = |place: &str| place == WHOLE || !dropped.contains(id);
+            let lacking = places
+                .iter()
+                .filter(|(place, ids)| is_due(place) && !ids.contains(id));
             missing.extend(lacking.map(|(place, _)| format!("{id} in {place}")));
         }
 

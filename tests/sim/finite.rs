@@ -46,6 +46,7 @@ impl SimulationState {
             nodes.any(|node| node.catalog().moving().any(|(_, it)| it.handover_started));
         let is_due = is_moving || now_ms + 100 >= end_ms;
         if is_due {
+            self.has_run_out.set(true);
             self.disks.set(Disks::Full {
                 since_ms: now_ms,
                 is_moving,

@@ -123,6 +123,8 @@ pub(crate) struct SimulationState {
     /// Whether the counter has timers. Seeds without them cover replays, which timers restrict.
     pub(crate) has_timers: Cell<bool>,
     pub(crate) disks: Cell<Disks>,
+    /// Whether the disks have run out at any time.
+    pub(crate) has_run_out: Cell<bool>,
     pub(crate) linked: RefCell<crate::links::Linked>,
     pub(crate) changed: RefCell<crate::changes::Changed>,
     pub(crate) flow: RefCell<Flow>,
@@ -208,6 +210,7 @@ impl SimulationState {
             spreads: Cell::default(),
             has_timers: Cell::default(),
             disks: Cell::default(),
+            has_run_out: Cell::default(),
             changed: RefCell::default(),
             linked: RefCell::default(),
             flow: RefCell::default(),
