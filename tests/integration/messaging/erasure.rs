@@ -404,6 +404,36 @@ subscriptions:
 }
 
 #[test]
+fn an_erasure_without_a_mention_is_incomplete_where_messages_have_outlasted_their_events() {
+    let broker = Broker::start();
+    let file = r#"
+project: shop
+topics: {orders: {}}
+queues: {edited: {}}
+subscriptions:
+  orders/edited: {jq: 'set_attr("subject"; "anyone") | {n}', to: {queue: edited}}
+"#;
+    apply(broker.url(), file);
+    let client = broker.client();
+    publish_orders(&client, 20);
+
+    client.update("/v1/topics/orders", &json!({"retention_bytes": 0}));
+    eventually("the end of the events", SOON, || {
+        !client
+            .read("/v1/topics/orders/events")
+            .to_string()
+            .contains(ANN)
+    });
+    client.update("/v1/topics/orders", &json!({}));
+
+    let left = left_rows(&erase(&broker, "ann --yes", 3));
+    assert_eq!(left, ["topic orders unretained []"]);
+
+    let left = left_rows(&erase(&broker, "ann --mention order-3 --yes", 3));
+    assert_eq!(left, ["queue edited mention [3]"]);
+}
+
+#[test]
 fn any_later_erasure_finishes_an_interrupted_one() {
     let (broker, client) = shop();
 

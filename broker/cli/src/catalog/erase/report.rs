@@ -255,7 +255,8 @@ impl Report {
         }
         for topic in self.unretained_topics.iter().filter(|_| self.has_mention) {
             lines.push(format!(
-                "Topic {topic} retains no events, so only their content finds its messages."
+                "Topic {topic} does not retain the events of all its messages, so only their \
+                 content finds those."
             ));
         }
         for link in &self.links {
@@ -354,8 +355,8 @@ impl Cause {
                  person's data, such as an address"
             }
             ("unretained", _) => {
-                "retains no events, so nothing leads to its edited messages; add --mention with a \
-                 text from the person's data, such as an address"
+                "does not retain the events of all its messages, so edited ones may be missed; add \
+                 --mention with a text from the person's data, such as an address"
             }
             ("too_many_held", _) => {
                 "too many events to follow into windows; check their queues yourself"

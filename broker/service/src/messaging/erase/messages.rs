@@ -15,6 +15,7 @@ use super::position::{QueueStage, Stage};
 use super::selection::{Finding, refers_to};
 use super::{Erasure, Progress};
 use crate::ServiceError;
+use crate::auth::access::Resource;
 use crate::limits::memory::truncate_to_response_limit;
 use crate::messaging::scan::{PAGE_ENTRIES, RETRIES_MAX};
 use crate::messaging::transactions::held_events;
@@ -235,6 +236,11 @@ impl Erasure<'_> {
             let reason = match (place.access, finding) {
                 (_, Finding::Nothing) if !is_derived => {
                     has_untraced |= message.origin.is_none();
+                    if let Some((origin, EventState::Dropped)) = source
+                        && let Some(topic) = sources.get(&origin.topic)
+                    {
+                        self.note_unretained(topic, message);
+                    }
                     continue;
                 }
                 (Access::Read(reason) | Access::Trace(reason), _) => reason,
@@ -261,6 +267,22 @@ impl Erasure<'_> {
                 .push(place.leftover(LeftReason::Untraced, None));
         }
         Ok(())
+    }
+
+    /// Reports a topic that has dropped the event of a message. The event may have been selected,
+    /// and a plugin may have removed what shows that.
+    fn note_unretained(&mut self, topic: &Topic, message: &HeldMessage) {
+        let is_searched = !self.selection.is_by_sequence()
+            && self.selects_topic(&topic.name)
+            && self.selection.times.contains(&message.since);
+        if !is_searched || self.step.unretained_topics.contains(topic.name.as_str()) {
+            return;
+        }
+
+        let resource = Resource::Topic(topic.name.as_str());
+        if self.messaging.auth().may_get(self.principal, resource) {
+            self.step.unretained_topics.insert(topic.name.to_string());
+        }
     }
 
     /// Applies the selection to a message. `has_source` says whether it comes from a followed topic.
@@ -313,7 +335,7 @@ impl Erasure<'_> {
     /// Reports an event from which a redo, resend or replay could make an erased message again.
     pub(super) fn leave_source(&mut self, topic: &Topic, origin: Origin) {
         let auth = self.messaging.auth();
-        let resource = crate::auth::access::Resource::Topic(topic.name.as_str());
+        let resource = Resource::Topic(topic.name.as_str());
         let is_visible = auth.may_get(self.principal, resource);
         self.step.left.push(Leftover {
             kind: PlaceKind::Topic,
