@@ -40,7 +40,8 @@ pub(crate) async fn repeat(node: Arc<Node>) {
     loop {
         sleep_until(millrace_transport::next_tick(POLL_INTERVAL)).await;
         let at = node.peers().wall_clock.now();
-        if !node.catalog().scrubs.is_cut_due(at) || !node.meta().is_leader() {
+        let is_due = node.catalog().scrubs.is_cut_due(at);
+        if !is_due || !node.meta().is_leader() || node.is_clock_in_doubt() {
             continue;
         }
 

@@ -58,7 +58,13 @@ impl Admin<'_> {
             .authorize(principal, Action::Backup, Resource::Cluster)
             .await?;
         let context = self.context.unscoped();
-        let commands = commands(request, context.clock().now())?;
+        // A scrub that is dated in the future would wait until then. Stopping stores no time.
+        let at = if request.off {
+            context.clock().now()
+        } else {
+            context.trusted_time()?
+        };
+        let commands = commands(request, at)?;
         check_feature(&*context.fresh().await?, Feature::Scrubs, "a scrub")?;
 
         for (action, command) in commands {

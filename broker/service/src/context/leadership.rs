@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use millrace_model::admin::time_sync::TimeSync;
 use millrace_model::catalog::Queue;
-use millrace_model::{Catalog, GroupId};
+use millrace_model::{Catalog, GroupId, Timestamp, Unavailable};
 
 use crate::Context;
 
@@ -82,6 +82,19 @@ impl Leadership {
 }
 
 impl Context {
+    /// Returns the time of day for work that stores it, or that cannot be undone.
+    ///
+    /// # Errors
+    /// The node's clock is in doubt, and may be days off.
+    pub(crate) fn trusted_time(&self) -> Result<Timestamp, Unavailable> {
+        let now = self.clock().now();
+        if self.log().status().is_clock_in_doubt {
+            let reason = "no majority of the nodes confirms its clock: see `millrace doctor`";
+            return Err(Unavailable::NotReady(reason.to_owned()));
+        }
+        Ok(now)
+    }
+
     /// Returns the current leadership of this node, with the catalog of all accounts. Cheap.
     #[must_use]
     pub fn leadership(&self) -> Leadership {

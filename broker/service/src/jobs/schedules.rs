@@ -50,10 +50,9 @@ impl Jobs<'_> {
 
     /// Returns the time of day, and waits while this node's clock is in doubt. The supervisor stops
     /// the schedules then, but too late for a task that has just read a clock that is days ahead.
-    async fn trusted_time(self) -> Timestamp {
+    async fn await_trusted_time(self) -> Timestamp {
         loop {
-            let now = self.context.clock().now();
-            if !self.context.log().status().is_clock_in_doubt {
+            if let Ok(now) = self.context.trusted_time() {
                 return now;
             }
             tokio::time::sleep(DOUBT_INTERVAL).await;
@@ -148,10 +147,10 @@ async fn publish_all(jobs: OwnedPart<JobsState>, (schedule, written_at): Wanted,
         return tracing::error!(schedule = %schedule.name, "cannot read schedule");
     };
 
-    let began = jobs.trusted_time().await;
+    let began = jobs.await_trusted_time().await;
     let mut done = written_at;
     loop {
-        let now = jobs.trusted_time().await;
+        let now = jobs.await_trusted_time().await;
         // A clock that was ahead has been corrected, so the times up to `done` are yet to come.
         if done.since(now) > AGREEMENT_MS && jobs.context.log().status().is_clock_steady {
             done = now;
@@ -199,7 +198,7 @@ async fn publish_one(
     };
 
     // Count from now, since a missed event may be hours late already.
-    let now = jobs.trusted_time().await;
+    let now = jobs.await_trusted_time().await;
     let until = now.plus_ms(until_next.clamp(RETRY_MS_MIN, RETRY_MS_MAX));
     // If missed events are to be made up for, outlast an outage of the cluster too.
     let until_in_outage = match schedule.settings.config.missed {
@@ -228,7 +227,7 @@ async fn publish_one(
         } else {
             until
         };
-        if jobs.trusted_time().await >= deadline {
+        if jobs.await_trusted_time().await >= deadline {
             let schedule = &schedule.name;
             let code = error.code();
             tracing::warn!(%schedule, %at, code, %error, "gave up on a scheduled event");

@@ -1,7 +1,9 @@
-//! Schedules on a node whose clock becomes doubtful.
+//! A node whose clock no majority confirms.
 
 use std::time::Duration;
 
+use millrace_model::ReplicatedLog as _;
+use millrace_model::admin::scrub::Scrubs;
 use millrace_service::Supervisor;
 use prometheus_client::registry::Registry;
 use serde_json::json;
@@ -34,4 +36,20 @@ async fn a_schedule_waits_as_soon_as_the_clock_is_in_doubt() {
     *node.ledger.is_clock_in_doubt.lock().unwrap() = false;
     sleep(Duration::from_secs(1)).await;
     assert_ne!(node.read("/v1/queues/work").await["counters"]["ready"], 0);
+}
+
+#[tokio::test]
+async fn no_scrub_is_ordered_while_the_clock_is_in_doubt() {
+    let node = Node::new();
+    let path = "/v1/cluster/scrub";
+    *node.ledger.is_clock_in_doubt.lock().unwrap() = true;
+
+    for order in [json!({"now": true}), json!({"within_seconds": 60})] {
+        node.post(path, &order).await.expect(503);
+    }
+    assert_eq!(*node.ledger.catalog().scrubs, Scrubs::default());
+    node.post(path, &json!({"off": true})).await.expect(200);
+
+    *node.ledger.is_clock_in_doubt.lock().unwrap() = false;
+    node.post(path, &json!({"now": true})).await.expect(200);
 }
