@@ -93,9 +93,8 @@ pub(super) fn ways_on(
 ) -> Vec<WayOn> {
     let has = |reason| results.unknown.has(reason);
     let mut ways = Vec::from_iter(redo_of_neighbours(client, subject, args, neighbours));
-    let has_skipped = matches!(args.admission, Some(Admission::Skip));
-    if has("other_admission") && has_skipped {
-        ways.push(redo_without_skip(client, subject, args));
+    if has("other_admission") {
+        ways.extend(admission_choices(client, subject, args));
     }
 
     let mut add = |is_needed: bool, effect, options: &[&str]| {
@@ -141,19 +140,6 @@ pub(super) fn ways_on(
     );
 
     add(
-        has("other_admission") && !has_skipped,
-        "to run the admission in force on the stored events, which suits one that normalizes or \
-         removes fields, but makes pseudonyms of pseudonyms",
-        &["--admission", "rerun"],
-    );
-    add(
-        has("other_admission") && !has_skipped,
-        "to route them as they are stored, which keeps their pseudonyms, but delivers fields that \
-         only the admission in force removes (it needs `peek` on their topics)",
-        &["--admission", "skip"],
-    );
-
-    add(
         has("forbidden"),
         "someone with the missing rights can run the same redo, with their own credentials",
         &[],
@@ -171,17 +157,34 @@ pub(super) fn ways_on(
     ways
 }
 
-/// Suggests the redo for events that `skip` leaves, because an earlier redo has readmitted them.
-fn redo_without_skip(client: &Client, subject: &Subject, args: &RedoArgs) -> WayOn {
-    let args = RedoArgs {
+/// Suggests the ways to route events that another admission has stored.
+fn admission_choices(client: &Client, subject: &Subject, args: &RedoArgs) -> Vec<WayOn> {
+    let without_choice = RedoArgs {
         admission: None,
         ..args.clone()
     };
-    WayOn {
-        effect: "an earlier redo ran the admission on some events, which `skip` would undo; to \
-                 correct those",
-        commands: commands(client, subject, &args, &[]),
+    let way = |effect, options: &[&str]| WayOn {
+        effect,
+        commands: commands(client, subject, &without_choice, options),
+    };
+
+    if matches!(args.admission, Some(Admission::Skip)) {
+        let effect = "an earlier redo ran the admission on some events, which `skip` would undo; \
+                      to correct those";
+        return vec![way(effect, &[])];
     }
+    vec![
+        way(
+            "to run the admission in force on the stored events, which suits one that normalizes \
+             or removes fields, but makes pseudonyms of pseudonyms",
+            &["--admission", "rerun"],
+        ),
+        way(
+            "to route them as they are stored, which keeps their pseudonyms, but delivers fields \
+             that only the admission in force removes (it needs `peek` on their topics)",
+            &["--admission", "skip"],
+        ),
+    ]
 }
 
 /// Suggests the redo from the other end of a mistake. Only the user knows which change that is.
