@@ -54,6 +54,30 @@ impl Context {
         }
     }
 
+    /// Runs `work` with the catalog of [`Self::fresh_for_topic`]. Repeats it if the topic has begun
+    /// to move since that catalog was read.
+    pub(crate) async fn with_topic<T, F>(
+        &self,
+        topic: &str,
+        work: impl Fn(Arc<Catalog>) -> F,
+    ) -> Result<T, ServiceError>
+    where
+        F: Future<Output = Result<T, ServiceError>>,
+    {
+        let until = Instant::now() + MOVE_MAX;
+        let mut attempt = 0;
+        loop {
+            let catalog = self.fresh_for_topic(topic).await?;
+            match work(catalog).await {
+                Err(ServiceError::Refused(Refusal::TopicMoving)) if Instant::now() < until => {}
+                result => return result,
+            }
+
+            attempt += 1;
+            wait(attempt).await;
+        }
+    }
+
     /// Returns whether the new group of a moving resource can deduplicate these keys: the old group
     /// has frozen the resource, and has no record of them that the new group lacks.
     pub(crate) async fn keys_have_arrived(

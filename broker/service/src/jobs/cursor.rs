@@ -16,8 +16,9 @@ mod step;
 pub(crate) mod timers;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use millrace_model::catalog::{Subscription, TopicRoute};
+use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::jobs::cursor::{Cursor, Start};
 use millrace_model::log::command::{Replay, TypedCommand};
 use millrace_model::{GroupId, Proposal, Refusal, SubscriptionId, limit};
@@ -58,17 +59,19 @@ impl Jobs<'_> {
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
 
-        let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        check_asynchronous(subscription)?;
+        let attempt = |catalog: Arc<Catalog>| async move {
+            let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+            check_asynchronous(subscription)?;
 
-        let CursorStatus { mut cursor, last } = self
-            .messaging()
-            .cursor_of(route.topic.group, subscription.id)
-            .await??;
-        self.auth()
-            .redact_failure(principal, names, &mut cursor.obstacle);
-        Ok(CursorStatus { cursor, last })
+            let CursorStatus { mut cursor, last } = self
+                .messaging()
+                .cursor_of(route.topic.group, subscription.id)
+                .await??;
+            self.auth()
+                .redact_failure(principal, names, &mut cursor.obstacle);
+            Ok(CursorStatus { cursor, last })
+        };
+        self.context.with_topic(topic, attempt).await
     }
 
     /// Moves the cursor of an asynchronous subscription: back to replay events, or forward to skip
@@ -89,63 +92,65 @@ impl Jobs<'_> {
         self.auth().authorize_resending(principal, resource).await?;
         ServiceError::check(request.from.problem("/from").into_iter().collect())?;
 
-        let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        check_asynchronous(subscription)?;
-        let group = route.topic.group;
+        let attempt = |catalog: Arc<Catalog>| async move {
+            let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+            check_asynchronous(subscription)?;
+            let group = route.topic.group;
 
-        self.catalog()
-            .authorize_start(principal, route, request.from)
-            .await?;
-        let SequenceRange { first: from, last } =
-            self.messaging().resolve_start(route, request.from).await?;
-        ServiceError::check_range("/from/sequence", from, 0, last + 1)?;
-        if let Some(to) = request.to {
-            ServiceError::check_range("/to", to, from, last.max(from))?;
-        }
-
-        // To skip events that a link has not sent discards them, which needs a right of its own.
-        if subscription.owner.is_some() {
-            let CursorStatus { cursor, .. } =
-                self.messaging().cursor_of(group, subscription.id).await??;
-            if cursor.is_skipped_by(from, request.to) {
-                self.auth()
-                    .authorize(principal, Action::Redrive, resource)
-                    .await?;
+            self.catalog()
+                .authorize_start(principal, route, request.from)
+                .await?;
+            let SequenceRange { first: from, last } =
+                self.messaging().resolve_start(route, request.from).await?;
+            ServiceError::check_range("/from/sequence", from, 0, last + 1)?;
+            if let Some(to) = request.to {
+                ServiceError::check_range("/to", to, from, last.max(from))?;
             }
-        }
 
-        let replay = Replay {
-            subscription: subscription.id,
-            from,
-            to: request.to,
-            has_new_ids: request.has_new_ids,
+            // To skip events that a link has not sent discards them, which needs a right of its own.
+            if subscription.owner.is_some() {
+                let CursorStatus { cursor, .. } =
+                    self.messaging().cursor_of(group, subscription.id).await??;
+                if cursor.is_skipped_by(from, request.to) {
+                    self.auth()
+                        .authorize(principal, Action::Redrive, resource)
+                        .await?;
+                }
+            }
+
+            let replay = Replay {
+                subscription: subscription.id,
+                from,
+                to: request.to,
+                has_new_ids: request.has_new_ids,
+            };
+            if timers::fires(&catalog, subscription) {
+                self.check_timer_replay(group, &replay).await?;
+            }
+            self.check_skip_options(group, &replay).await?;
+
+            // Only a start at an existing event can deliver anything, and so needs storage.
+            if from <= last {
+                self.messaging().check_storage()?;
+            }
+
+            self.auth()
+                .audit(principal, Action::Redrive, resource)
+                .await?;
+            let target = self.context.topic_target(&route.topic, key);
+            let CursorStatus { mut cursor, last } =
+                match self.commit_cursor_change(target, replay).await? {
+                    Execution::First(cursor) => CursorStatus { cursor, last },
+                    // A retry with the same idempotency key gets the cursor's current position.
+                    Execution::Repeat(_) => {
+                        self.messaging().cursor_of(group, subscription.id).await??
+                    }
+                };
+            self.auth()
+                .redact_failure(principal, names, &mut cursor.obstacle);
+            Ok(CursorStatus { cursor, last })
         };
-        if timers::fires(&catalog, subscription) {
-            self.check_timer_replay(group, &replay).await?;
-        }
-        self.check_skip_options(group, &replay).await?;
-
-        // Only a start at an existing event can deliver anything, and so needs storage.
-        if from <= last {
-            self.messaging().check_storage()?;
-        }
-
-        self.auth()
-            .audit(principal, Action::Redrive, resource)
-            .await?;
-        let target = self.context.topic_target(&route.topic, key);
-        let CursorStatus { mut cursor, last } = match self
-            .commit_cursor_change(target, replay)
-            .await?
-        {
-            Execution::First(cursor) => CursorStatus { cursor, last },
-            // A retry with the same idempotency key gets the cursor's current position.
-            Execution::Repeat(_) => self.messaging().cursor_of(group, subscription.id).await??,
-        };
-        self.auth()
-            .redact_failure(principal, names, &mut cursor.obstacle);
-        Ok(CursorStatus { cursor, last })
+        self.context.with_topic(topic, attempt).await
     }
 
     /// Refuses a replay whose old event times would mix with a plugin's current timers and state.

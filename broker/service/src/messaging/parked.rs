@@ -138,51 +138,54 @@ impl Messaging<'_> {
         self.auth()
             .authorize_audited(principal, Action::Discard, list.resource())
             .await?;
-        let catalog = self.context.fresh_for_topic(list.topic).await?;
-        let (route, subscription) = list.find(&catalog)?;
-        let group = route.topic.group;
-        let id = subscription.id;
-        let matches = self.find_parked(group, id, selection, limit::REDRIVE_MESSAGES_MAX);
-        let ParkedMatches {
-            found: mut events,
-            next,
-        } = matches.await?;
 
-        // Record the selection under the idempotency key. A retry gets the first request's record,
-        // and so completes that selection without taking later events.
-        let last = events.last().map_or(0, |event| event.sequence);
-        let record = vec![last, events.len() as u64, encode_next(next)];
-        let record = self
-            .context
-            .first_context(self.context.topic_target(&route.topic, key), record);
-        let [last, selected, next] = numbers(&record.await?)?;
-        events.retain(|event| event.sequence <= last);
-        let discarded_earlier = selected.saturating_sub(events.len() as u64);
+        let attempt = |catalog: Arc<Catalog>| async move {
+            let (route, subscription) = list.find(&catalog)?;
+            let group = route.topic.group;
+            let id = subscription.id;
+            let matches = self.find_parked(group, id, selection, limit::REDRIVE_MESSAGES_MAX);
+            let ParkedMatches {
+                found: mut events,
+                next,
+            } = matches.await?;
 
-        // Proposed at once, so that they go into the log together.
-        let discards = events.iter().map(|event| {
-            let discard = Discard {
-                subscription: id,
-                sequence: Some(event.sequence),
-            };
-            self.context.commit_bare(group, discard)
-        });
-        let mut count = 0;
-        let mut failure = None;
-        for discarded in join_all(discards).await {
-            match discarded {
-                Ok(Ok(deleted)) => count += deleted,
-                Ok(Err(refusal)) => failure = failure.or(Some(refusal.into())),
-                Err(unavailable) => failure = failure.or(Some(unavailable)),
+            // Record the selection under the idempotency key. A retry gets the first request's record,
+            // and so completes that selection without taking later events.
+            let last = events.last().map_or(0, |event| event.sequence);
+            let record = vec![last, events.len() as u64, encode_next(next)];
+            let record = self
+                .context
+                .first_context(self.context.topic_target(&route.topic, key), record);
+            let [last, selected, next] = numbers(&record.await?)?;
+            events.retain(|event| event.sequence <= last);
+            let discarded_earlier = selected.saturating_sub(events.len() as u64);
+
+            // Proposed at once, so that they go into the log together.
+            let discards = events.iter().map(|event| {
+                let discard = Discard {
+                    subscription: id,
+                    sequence: Some(event.sequence),
+                };
+                self.context.commit_bare(group, discard)
+            });
+            let mut count = 0;
+            let mut failure = None;
+            for discarded in join_all(discards).await {
+                match discarded {
+                    Ok(Ok(deleted)) => count += deleted,
+                    Ok(Err(refusal)) => failure = failure.or(Some(refusal.into())),
+                    Err(unavailable) => failure = failure.or(Some(unavailable)),
+                }
             }
-        }
 
-        self.state.metrics.discarded.inc_by(count);
-        let discard = ParkedDiscard {
-            discarded: discarded_earlier + count,
-            next: decode_next(next),
+            self.state.metrics.discarded.inc_by(count);
+            let discard = ParkedDiscard {
+                discarded: discarded_earlier + count,
+                next: decode_next(next),
+            };
+            failure.map_or(Ok(discard), Err)
         };
-        failure.map_or(Ok(discard), Err)
+        self.context.with_topic(list.topic, attempt).await
     }
 
     /// Deletes the parked event with this sequence, or all of them, and returns the number deleted.
@@ -200,27 +203,30 @@ impl Messaging<'_> {
         self.auth()
             .authorize_audited(principal, Action::Discard, list.resource())
             .await?;
-        let catalog = self.context.fresh_for_topic(list.topic).await?;
-        let (route, subscription) = list.find(&catalog)?;
 
-        let discard = Discard {
-            subscription: subscription.id,
-            sequence,
-        };
-        let target = self.context.topic_target(&route.topic, key);
-        let count = self
-            .context
-            .commit_keyed(target, &[], Proposal::bare(discard));
-        let count = match count.await?? {
-            Execution::First(count) => count,
-            repeat @ Execution::Repeat(_) => return repeat.count(),
-        };
+        let attempt = |catalog: Arc<Catalog>| async move {
+            let (route, subscription) = list.find(&catalog)?;
 
-        if let (0, Some(sequence)) = (count, sequence) {
-            return Err(not_parked(sequence));
-        }
-        self.state.metrics.discarded.inc_by(count);
-        Ok(count)
+            let discard = Discard {
+                subscription: subscription.id,
+                sequence,
+            };
+            let target = self.context.topic_target(&route.topic, key);
+            let count = self
+                .context
+                .commit_keyed(target, &[], Proposal::bare(discard));
+            let count = match count.await?? {
+                Execution::First(count) => count,
+                repeat @ Execution::Repeat(_) => return repeat.count(),
+            };
+
+            if let (0, Some(sequence)) = (count, sequence) {
+                return Err(not_parked(sequence));
+            }
+            self.state.metrics.discarded.inc_by(count);
+            Ok(count)
+        };
+        self.context.with_topic(list.topic, attempt).await
     }
 
     /// Lists parked events, oldest first.
@@ -238,18 +244,21 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Peek, list.resource())
             .await?;
-        let catalog = self.context.fresh_for_topic(list.topic).await?;
-        let (route, subscription) = list.find(&catalog)?;
 
-        let page = self.read_parked(route.topic.group, subscription.id, selection, limit);
-        let mut page = page.await?;
-        for (event, _) in &mut page.items {
-            event.plugin = event
-                .plugin
-                .as_deref()
-                .map(|plugin| without_account(plugin).to_owned());
-        }
-        Ok(page)
+        let attempt = |catalog: Arc<Catalog>| async move {
+            let (route, subscription) = list.find(&catalog)?;
+
+            let page = self.read_parked(route.topic.group, subscription.id, selection, limit);
+            let mut page = page.await?;
+            for (event, _) in &mut page.items {
+                event.plugin = event
+                    .plugin
+                    .as_deref()
+                    .map(|plugin| without_account(plugin).to_owned());
+            }
+            Ok(page)
+        };
+        self.context.with_topic(list.topic, attempt).await
     }
 
     /// Returns one parked event, with its plugin's log lines about it that the nodes still have.

@@ -1,7 +1,9 @@
 //! Plans parked events again, and delivers those that now succeed.
 
+use std::sync::Arc;
+
 use millrace_model::log::command::RedriveParked;
-use millrace_model::{Event, Proposal, Refusal, limit};
+use millrace_model::{Catalog, Event, Proposal, Refusal, limit};
 use tokio::time::Instant;
 
 use super::{ParkedList, ParkedSelection, decode_next, encode_next};
@@ -67,11 +69,23 @@ impl Messaging<'_> {
             .await?;
         ServiceError::check_range("/max", max.into(), 1, limit::REDRIVE_MESSAGES_MAX.into())?;
 
+        let attempt = |catalog| self.plan_and_redrive(catalog, list, selection, max, key);
+        self.context.with_topic(list.topic, attempt).await
+    }
+
+    /// Plans and commits a redrive, and plans it again if the routing has changed meanwhile.
+    async fn plan_and_redrive(
+        self,
+        mut catalog: Arc<Catalog>,
+        list: ParkedList<'_>,
+        selection: &ParkedSelection,
+        max: u32,
+        key: Option<IdempotencyKey>,
+    ) -> Result<ParkedRedrive, ServiceError> {
         let mut attempt = 0;
         loop {
             attempt += 1;
             let began = Instant::now();
-            let catalog = self.context.fresh_for_topic(list.topic).await?;
             let (route, subscription) = list.find(&catalog)?;
             let target = self.context.topic_target(&route.topic, key);
             if let Some(record) = self.context.find_earlier_record(target).await? {
@@ -117,6 +131,7 @@ impl Messaging<'_> {
                 }
                 Err(refusal) => return Err(refusal.into()),
             }
+            catalog = self.context.fresh_for_topic(list.topic).await?;
         }
     }
 
