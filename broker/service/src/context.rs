@@ -15,7 +15,7 @@ mod moves;
 pub(crate) mod part;
 mod plugins;
 mod scope;
-mod vacancies;
+pub(crate) mod vacancies;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -91,7 +91,7 @@ impl Context {
 
     /// Reads the vacancy of a queue, and returns it with the queue's id and name. `None` if the
     /// queue has been deleted.
-    async fn vacancy(
+    pub(crate) async fn vacancy(
         &self,
         mut queue: Arc<Queue>,
     ) -> Result<Option<(QueueId, String, FreeCapacity)>, ServiceError> {
@@ -122,7 +122,7 @@ impl Context {
 }
 
 /// Whether balancing keeps a queue in the group of its topics, so that they see its limits.
-fn is_kept_with_topics(catalog: &Catalog, queue: &Queue) -> bool {
+pub(crate) fn is_kept_with_topics(catalog: &Catalog, queue: &Queue) -> bool {
     let is_unpartitioned = catalog
         .whole_queue(queue.id)
         .is_some_and(|whole| !whole.is_partitioned());

@@ -5,13 +5,15 @@
 //! command does not see: those of later parts, and the other partitions of a queue.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use futures::future::try_join_all;
+use millrace_model::Refusal;
 use millrace_model::catalog::Queue;
-use millrace_model::messaging::intake::{EnqueueReason, FreeCapacity};
-use millrace_model::{Query, Refusal};
+use millrace_model::messaging::intake::EnqueueReason;
 
 use super::{Split, SplitTarget};
+use crate::context::vacancies::is_kept_with_topics;
 use crate::{Messaging, ServiceError};
 
 impl Split<'_> {
@@ -29,12 +31,14 @@ impl Split<'_> {
         let catalog = context.full_catalog();
         let reachable = catalog.reachable(&topic.name.full(context.account()));
         let mut seen = BTreeSet::new();
-        // As for any publish, the limits of queues in other groups do not count.
+        // As for any publish, a limit in another group counts only if a move has taken it there.
         let limited = reachable
             .into_iter()
             .filter(|queue| queue.rejects_when_full() && seen.insert(queue.id))
             .flat_map(|queue| queue.partitions())
-            .filter(|partition| partition.group == topic.group);
+            .filter(|partition| {
+                partition.group == topic.group || is_kept_with_topics(&catalog, partition)
+            });
         let full = self.messaging.full_queues(Vec::from_iter(limited)).await?;
         if full.is_empty() {
             return Ok(());
@@ -63,17 +67,14 @@ impl Messaging<'_> {
     ) -> Result<Vec<&Queue>, ServiceError> {
         let mut reads = Vec::with_capacity(queues.len());
         for queue in &queues {
-            reads.push(
-                self.context
-                    .read::<FreeCapacity>(queue.group, Query::FreeCapacity(queue.id)),
-            );
+            reads.push(self.context.vacancy(Arc::new(Queue::clone(queue))));
         }
         let capacities = try_join_all(reads).await?;
 
         let mut full = Vec::new();
         for (queue, capacity) in queues.into_iter().zip(capacities) {
-            // A queue that is moving or deleted does not answer, and is left to the command.
-            if capacity.is_ok_and(|capacity| !capacity.takes(EnqueueReason::New, 1)) {
+            // A queue that was deleted is left to the command.
+            if capacity.is_some_and(|(.., capacity)| !capacity.takes(EnqueueReason::New, 1)) {
                 full.push(queue);
             }
         }
