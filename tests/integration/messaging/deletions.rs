@@ -92,6 +92,9 @@ fn a_lowered_limit_trims_a_backlog_to_its_newest_messages_across_a_restart() {
     let config = json!({"max_entries": 3, "overflow": "drop_oldest"});
     client.update("/v1/queues/last", &config);
     assert_eq!(counter(&client, "last", "ready"), 20_000);
+
+    // After a move, only the next event resumes the trimming, and this test sends no further one.
+    broker.stop_shuffling();
     send(&client, "last", &json!(20_000));
     let client = broker.kill_and_restart();
     await_counter(&client, "last", "ready", 3, Duration::from_secs(60));
