@@ -3,6 +3,7 @@
 mod unnumbered;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
@@ -151,22 +152,25 @@ impl CatalogApi<'_> {
         target: PluginTarget<'_>,
     ) -> Result<VersionList, ServiceError> {
         self.deployable(principal, target).await?;
-        let catalog = self.context.fresh_for_topic(target.topic).await?;
-        let deployable = DeploymentTarget::find(&catalog, target)?;
-        let versions = deployable.versions(&catalog)?.into_owned();
 
-        let mut timers = PendingTimers::default();
-        if !versions.with_timers.is_empty()
-            && let Some(subscription) = &deployable.subscription
-        {
-            let route = lookup::topic(&catalog, target.topic)?;
-            timers = self.pending_timers(route, subscription).await?;
-        }
-        Ok(VersionList {
-            versions,
-            history: deployable.history().into_owned(),
-            timers,
-        })
+        let attempt = |catalog: Arc<Catalog>| async move {
+            let deployable = DeploymentTarget::find(&catalog, target)?;
+            let versions = deployable.versions(&catalog)?.into_owned();
+
+            let mut timers = PendingTimers::default();
+            if !versions.with_timers.is_empty()
+                && let Some(subscription) = &deployable.subscription
+            {
+                let route = lookup::topic(&catalog, target.topic)?;
+                timers = self.pending_timers(route, subscription).await?;
+            }
+            Ok(VersionList {
+                versions,
+                history: deployable.history().into_owned(),
+                timers,
+            })
+        };
+        self.context.with_topic(target.topic, attempt).await
     }
 
     /// Counts the timers of a subscription by version, as far as a limited number of pages allows.

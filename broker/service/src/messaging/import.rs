@@ -274,47 +274,53 @@ impl Messaging<'_> {
     ) -> Result<ImportResult, ServiceError> {
         self.may_import_parked(principal, list).await?;
         self.check_import(origin, events).await?;
-        let catalog = self.context.fresh_for_topic(list.topic).await?;
-        let (route, subscription) = lookup::subscription(&catalog, list.topic, list.subscription)?;
 
-        // A redrive fires a parked timer, which needs the same permission as setting a timer.
-        let mut readable = events.iter().filter_map(|entry| entry.event.as_ref().ok());
-        if readable.any(|event| timer::is_event_of(event, &route.topic.name, &subscription.name)) {
-            self.auth()
-                .authorize_destinations(principal, list.topic, &subscription.settings.config)
-                .await?;
-        }
+        let attempt = |catalog: Arc<Catalog>| async move {
+            let (route, subscription) =
+                lookup::subscription(&catalog, list.topic, list.subscription)?;
 
-        let id = subscription.id;
-        let draft = Draft::new(events, |_, state, payload| {
-            let plugin = state.plugin.as_deref();
-            let plugin = plugin.map(|plugin| cut(plugin, limit::PARK_DETAIL_BYTES_MAX));
-            Ok(CopiedPark {
-                park: Park::new(
-                    id,
-                    payload,
-                    state.code.clone(),
-                    state.reason.clone(),
-                    plugin,
-                ),
-                parked_at: state.parked_at,
+            // A redrive fires a parked timer, which needs the same permission as setting a timer.
+            let mut readable = events.iter().filter_map(|entry| entry.event.as_ref().ok());
+            if readable
+                .any(|event| timer::is_event_of(event, &route.topic.name, &subscription.name))
+            {
+                self.auth()
+                    .authorize_destinations(principal, list.topic, &subscription.settings.config)
+                    .await?;
+            }
+
+            let id = subscription.id;
+            let draft = Draft::new(events, |_, state, payload| {
+                let plugin = state.plugin.as_deref();
+                let plugin = plugin.map(|plugin| cut(plugin, limit::PARK_DETAIL_BYTES_MAX));
+                Ok(CopiedPark {
+                    park: Park::new(
+                        id,
+                        payload,
+                        state.code.clone(),
+                        state.reason.clone(),
+                        plugin,
+                    ),
+                    parked_at: state.parked_at,
+                })
+            });
+
+            let command = Import {
+                // The lists of a topic share one scope of keys.
+                origin: key_of("parked import", format!("{id} {origin}").as_bytes()).key,
+                target: ImportTarget::Parked(route.topic.id, id, draft.items),
+            };
+            let proposal = Proposal {
+                command,
+                payloads: draft.payloads,
+            };
+            let imported = self.context.commit(route.topic.group, proposal).await??;
+            Ok(ImportResult {
+                imported,
+                refusals: draft.refusals,
             })
-        });
-
-        let command = Import {
-            // The lists of a topic share one scope of keys.
-            origin: key_of("parked import", format!("{id} {origin}").as_bytes()).key,
-            target: ImportTarget::Parked(route.topic.id, id, draft.items),
         };
-        let proposal = Proposal {
-            command,
-            payloads: draft.payloads,
-        };
-        let imported = self.context.commit(route.topic.group, proposal).await??;
-        Ok(ImportResult {
-            imported,
-            refusals: draft.refusals,
-        })
+        self.context.with_topic(list.topic, attempt).await
     }
 
     /// Checks the request, the cluster's format and the quotas. Returns the current catalog.

@@ -7,6 +7,7 @@ use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::{Catalog, Feature, SubscriptionConfig, Timestamp};
 
 use super::{BOTH_SIDES, Sides, conflict, earlier_stages};
+use crate::base::lookup;
 use crate::{CatalogApi, ServiceError};
 
 const RESET: &str = "cancel the timers by a deployment with `--state reset`";
@@ -61,10 +62,12 @@ impl CatalogApi<'_> {
             }
         };
         // The storage space exists from the first timer until a reset, so it covers parked timers.
-        let any = TimerSelection::Summary(Timestamp(0));
-        let timers = self
-            .messaging()
-            .timers_of(route.topic.group, current.id, any);
+        let topic = route.topic.name.as_str();
+        let timers = self.context.with_topic(topic, |fresh| async move {
+            let group = lookup::topic(&fresh, topic)?.topic.group;
+            let any = TimerSelection::Summary(Timestamp(0));
+            self.messaging().timers_of(group, current.id, any).await
+        });
         if timers.await?.size.state_id == 0 {
             return Ok(());
         }

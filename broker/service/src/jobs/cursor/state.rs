@@ -1,6 +1,7 @@
 //! Reads and edits the state of a stateful plugin.
 
 use std::slice;
+use std::sync::Arc;
 
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::jobs::cursor::Cursor;
@@ -40,7 +41,7 @@ pub struct StatePage {
 }
 
 /// A change of a plugin's state by a request.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct StateChange {
     /// Whether all other values and timers are deleted.
     pub clears: bool,
@@ -180,13 +181,15 @@ impl Jobs<'_> {
             .authorize(principal, Action::Get, resource)
             .await?;
 
-        let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        super::check_asynchronous(subscription)?;
+        let attempt = |catalog: Arc<Catalog>| async move {
+            let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+            super::check_asynchronous(subscription)?;
 
-        self.messaging()
-            .summarize_timers(route.topic.group, subscription.id)
-            .await
+            self.messaging()
+                .summarize_timers(route.topic.group, subscription.id)
+                .await
+        };
+        self.context.with_topic(topic, attempt).await
     }
 
     /// Reads a page of the plugin's values, or else of its timers.
@@ -203,7 +206,17 @@ impl Jobs<'_> {
             .authorize(principal, Action::Peek, resource)
             .await?;
 
-        let catalog = self.context.fresh_for_topic(topic).await?;
+        let attempt = |catalog| self.read_state(catalog, names, wanted.clone(), are_timers);
+        self.context.with_topic(topic, attempt).await
+    }
+
+    async fn read_state(
+        self,
+        catalog: Arc<Catalog>,
+        SubscriptionName { topic, name }: SubscriptionName<'_>,
+        wanted: StateSelection,
+        are_timers: bool,
+    ) -> Result<StatePage, ServiceError> {
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
         super::check_asynchronous(subscription)?;
 
@@ -285,7 +298,19 @@ impl Jobs<'_> {
             .await?;
         change.check(self.context.clock().now())?;
 
-        let catalog = self.context.fresh_for_topic(topic).await?;
+        let attempt = |catalog| self.change_state(catalog, principal, names, change.clone());
+        self.context.with_topic(topic, attempt).await
+    }
+
+    /// Checks a change against the subscription, and commits it unless it is a dry run.
+    async fn change_state(
+        self,
+        catalog: Arc<Catalog>,
+        principal: Principal,
+        SubscriptionName { topic, name }: SubscriptionName<'_>,
+        change: StateChange,
+    ) -> Result<StateChanged, ServiceError> {
+        let resource = Resource::Subscription(topic, name);
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
         super::check_asynchronous(subscription)?;
         check_not_migrating(&subscription.settings.config)?;

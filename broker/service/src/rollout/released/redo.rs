@@ -5,6 +5,7 @@ mod remote;
 mod run;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::routing::Routing;
@@ -229,23 +230,26 @@ impl Rollout<'_> {
         self.auth()
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
-        let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
 
-        let query = Query::Redos(Some(subscription.id));
-        let redos = self
-            .context
-            .read::<Vec<(SubscriptionId, RedoTask)>>(route.topic.group, query);
-        let (_, mut last) = redos.await??.pop().ok_or(Refusal::RedoNotFound)?;
+        let attempt = |catalog: Arc<Catalog>| async move {
+            let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
 
-        self.auth()
-            .redact_failure(principal, names, &mut last.found.failure);
-        let resolved = ResolvedSubscription {
-            catalog: &catalog,
-            route,
-            subscription,
+            let query = Query::Redos(Some(subscription.id));
+            let redos = self
+                .context
+                .read::<Vec<(SubscriptionId, RedoTask)>>(route.topic.group, query);
+            let (_, mut last) = redos.await??.pop().ok_or(Refusal::RedoNotFound)?;
+
+            self.auth()
+                .redact_failure(principal, names, &mut last.found.failure);
+            let resolved = ResolvedSubscription {
+                catalog: &catalog,
+                route,
+                subscription,
+            };
+            self.with_lookup_changes(resolved, last).await
         };
-        self.with_lookup_changes(resolved, last).await
+        self.context.with_topic(topic, attempt).await
     }
 
     /// Returns the status of a redo. That of a dry run names the updates of lookups in its range.
@@ -288,18 +292,20 @@ impl Rollout<'_> {
             .audit(principal, Action::Redrive, resource)
             .await?;
 
-        let catalog = self.context.fresh_for_topic(topic).await?;
-        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        let stop = StopRedo {
-            subscription: subscription.id,
-            id: None,
-            failure: None,
+        let attempt = |catalog: Arc<Catalog>| async move {
+            let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+            let stop = StopRedo {
+                subscription: subscription.id,
+                id: None,
+                failure: None,
+            };
+            let stopped = self.context.commit(route.topic.group, Proposal::bare(stop));
+            let mut last = stopped.await??;
+            self.auth()
+                .redact_failure(principal, names, &mut last.found.failure);
+            Ok(self.to_status(&catalog, *last))
         };
-        let stopped = self.context.commit(route.topic.group, Proposal::bare(stop));
-        let mut last = stopped.await??;
-        self.auth()
-            .redact_failure(principal, names, &mut last.found.failure);
-        Ok(self.to_status(&catalog, *last))
+        self.context.with_topic(topic, attempt).await
     }
 
     /// Refuses a range that a plugin with timers may have handled. The outputs of timers belong to
