@@ -167,16 +167,15 @@ fn change_by_hand(client: &Client, path: &str, fields: &Value) {
     client.update(path, &config);
 }
 
-/// Returns the sequence number of the latest audit record. Moves are ignored, because the harness
-/// can start one during any publish.
+/// Counts the audit records, without moves: the harness can start one during any publish.
 fn writes(client: &Client) -> u64 {
     let audit = client.read("/v1/audit?limit=1000");
     let move_actions = ["queue:move_queue", "topic:move_queue"];
     let is_move = |record: &Value| move_actions.contains(&record["action"].as_str().unwrap());
 
     let records = audit["items"].as_array().unwrap();
-    let newest = records.iter().find(|record| !is_move(record));
-    newest.map_or(0, |record| record["sequence"].as_u64().unwrap())
+    assert!(records.len() < 1000, "the audit log must fit into one page");
+    records.iter().filter(|record| !is_move(record)).count() as u64
 }
 
 /// The token of a new user with these statements, beside the policy `viewer`.
