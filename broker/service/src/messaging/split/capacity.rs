@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::future::try_join_all;
+use futures::future::join_all;
 use millrace_model::Refusal;
 use millrace_model::catalog::Queue;
 use millrace_model::messaging::intake::EnqueueReason;
@@ -31,7 +31,8 @@ impl Split<'_> {
         let catalog = context.full_catalog();
         let reachable = catalog.reachable(&topic.name.full(context.account()));
         let mut seen = BTreeSet::new();
-        // As for any publish, a limit in another group counts only if a move has taken it there.
+        // Like a publish, ignore limits in other groups, unless a move has separated the queue from
+        // its topic.
         let limited = reachable
             .into_iter()
             .filter(|queue| queue.rejects_when_full() && seen.insert(queue.id))
@@ -69,11 +70,15 @@ impl Messaging<'_> {
         for queue in &queues {
             reads.push(self.context.vacancy(Arc::new(Queue::clone(queue))));
         }
-        let capacities = try_join_all(reads).await?;
+        let capacities = join_all(reads).await;
 
         let mut full = Vec::new();
         for (queue, capacity) in queues.into_iter().zip(capacities) {
-            // A queue that was deleted is left to the command.
+            let capacity = match capacity {
+                // A stalled move must not block a request that may never reach this queue.
+                Err(ServiceError::Refused(Refusal::QueueMoving(_))) => None,
+                result => result?,
+            };
             if capacity.is_some_and(|(.., capacity)| !capacity.takes(EnqueueReason::New, 1)) {
                 full.push(queue);
             }
