@@ -4,8 +4,8 @@
 //! An event that was acknowledged before a finished erasure began must never be seen again. The
 //! events of all other people must stay in the topic and reach both queues.
 //!
-//! On a full disk, the topic drops its oldest events. Their edited copies can then be neither made
-//! nor traced.
+//! On a full disk, the topic drops its oldest events. The subscription then cannot copy them, and
+//! an erasure cannot find their edited copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -243,8 +243,8 @@ impl Client {
         Ok(places)
     }
 
-    /// Returns the acknowledged events that the topic has dropped, which only a full disk excuses.
-    /// Erased events directly after them count too, since the topic does not list those.
+    /// Returns the ids of acknowledged events older than the first one that the topic lists. This
+    /// can include erased events. The set is empty unless the disks have run out.
     async fn dropped_ids(&self) -> Result<BTreeSet<String>, ServiceError> {
         if !self.scene.has_run_out.get() {
             return Ok(BTreeSet::new());

@@ -117,8 +117,8 @@ pub(crate) async fn push(arriving: &IncomingSnapshot, chunk: Bytes) -> Result<()
     Ok(())
 }
 
-/// Discards the present transfer once its sender is silent and the replica has advanced without it.
-/// No further snapshot would replace it then, so it would keep its disk space and block scrubs.
+/// Discards the current transfer if no chunk arrives for `silence_max` and the replica has applied
+/// more of the log since it began. Otherwise it would keep its disk space and block scrubs.
 pub(crate) async fn discard_when_abandoned(
     arriving: IncomingSnapshot,
     applied: impl Fn() -> u64,
@@ -126,7 +126,7 @@ pub(crate) async fn discard_when_abandoned(
 ) {
     let first_applied = applied();
     let began_at = arriving.lock().await.as_ref().map(|it| it.began_at);
-    // The transfer must still end with its connection.
+    // A strong reference would keep the transfer alive after its connection closes.
     let slot = Arc::downgrade(&arriving);
     drop(arriving);
 

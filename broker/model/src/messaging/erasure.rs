@@ -156,7 +156,7 @@ pub struct ErasureStep {
     pub broad_topics: Vec<String>,
     /// The links that were given selected events. Erase these at the other end too.
     pub links: BTreeSet<String>,
-    /// The topics that lack the events of some messages, so that edited ones cannot be followed.
+    /// Topics that do not retain the source events of all messages. Edited copies may be missed.
     pub unretained_topics: BTreeSet<String>,
     /// The ids of selected events that a stateful plugin may have kept. This erasure looks for them
     /// in states and outputs. A later one needs them among its `mentions`.

@@ -82,7 +82,7 @@ impl Leadership {
 }
 
 impl Context {
-    /// Returns the time of day for work that stores it, or that cannot be undone.
+    /// Returns the wall-clock time, for callers that store it or take irreversible action on it.
     ///
     /// # Errors
     /// The node's clock is in doubt, and may be days off.

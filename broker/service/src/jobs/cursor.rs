@@ -107,7 +107,7 @@ impl Jobs<'_> {
                 ServiceError::check_range("/to", to, from, last.max(from))?;
             }
 
-            // To skip events that a link has not sent discards them, which needs a right of its own.
+            // Skipping events that a link has not sent discards them, so it requires `redrive`.
             if subscription.owner.is_some() {
                 let CursorStatus { cursor, .. } =
                     self.messaging().cursor_of(group, subscription.id).await??;
@@ -129,7 +129,7 @@ impl Jobs<'_> {
             }
             self.check_skip_options(group, &replay).await?;
 
-            // Only a start at an existing event can deliver anything, and so needs storage.
+            // A replay that starts after the last event delivers nothing, so it needs no storage.
             if from <= last {
                 self.messaging().check_storage()?;
             }

@@ -149,8 +149,8 @@ impl Messaging<'_> {
                 next,
             } = matches.await?;
 
-            // Record the selection under the idempotency key. A retry gets the first request's record,
-            // and so completes that selection without taking later events.
+            // Store the selection under the idempotency key, so that a retry deletes the same
+            // events and no later ones.
             let last = events.last().map_or(0, |event| event.sequence);
             let record = vec![last, events.len() as u64, encode_next(next)];
             let record = self

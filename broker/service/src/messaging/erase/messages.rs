@@ -269,8 +269,8 @@ impl Erasure<'_> {
         Ok(())
     }
 
-    /// Reports a topic that has dropped the event of a message. The event may have been selected,
-    /// and a plugin may have removed what shows that.
+    /// Reports a topic that no longer has a message's source event. If a plugin edited the message,
+    /// the filter may not match it.
     fn note_unretained(&mut self, topic: &Topic, message: &HeldMessage) {
         let is_searched = !self.selection.is_by_sequence()
             && self.selects_topic(&topic.name)

@@ -157,7 +157,7 @@ pub(super) fn ways_on(
     ways
 }
 
-/// Suggests the ways to route events that another admission has stored.
+/// Returns the `--admission` commands for events that were stored under another admission.
 fn admission_choices(client: &Client, subject: &Subject, args: &RedoArgs) -> Vec<WayOn> {
     let without_choice = RedoArgs {
         admission: None,
